@@ -8,7 +8,7 @@
 //!     ║                     │             ╠══► other members, which report their recorded position
 //!     ║                     │             ╚══► service, up to the quorum's commit position
 //!     ║                     ▼                     ║
-//!     ║      election, quorum, rules: the         ║
+//!     ║      protocol, quorum, rules: the         ║
 //!     ║      core, without clock, socket or file  ║
 //!     ╚◄═════════════════ egress ═════════════════╝
 //! ```
@@ -34,7 +34,7 @@
 //!
 //! An application implements [`ClusteredService`](service::ClusteredService), so start there. The
 //! function [`node::run_member`] runs the service as a cluster member, and [`client`] connects to
-//! the cluster. To study the consensus protocol, read [`rules`], then `election`,
+//! the cluster. To study the consensus protocol, read [`rules`], then [`protocol`],
 //! `term_history` and [`module`].
 //!
 //! ```no_run
@@ -91,11 +91,11 @@ pub mod tools;
 pub use archive_ops::snapshot;
 pub use consensus::codecs;
 pub use consensus::diverged;
-pub use consensus::election;
 pub use consensus::evidence;
 pub use consensus::members;
 pub use consensus::output;
 pub use consensus::proposed;
+pub use consensus::protocol;
 pub use consensus::quorum;
 pub use consensus::recorded;
 pub use consensus::rules;

@@ -14,7 +14,7 @@ use crate::{
         store::Store,
     },
     consensus::{
-        election::Ticket,
+        protocol::Ticket,
         term_history::{Change, TermEvent},
     },
     storage::{

@@ -1,14 +1,13 @@
-//! The protocol: its messages, and its rules as state machines without clock, socket or file.
+//! The cluster's messages, and its rules as state machines without clock, socket or file.
 //!
-//! Start with `rules`, and then read `election` and `term_history`. `identity` and `roster` decide
-//! whose messages reach the election. `read_index`, `exactly_once` and `output` serve clients.
+//! Start with `rules`, and then read `protocol` and `term_history`. `identity` and `roster` decide
+//! whose messages reach `protocol`. `read_index`, `exactly_once` and `output` serve clients.
 //! `recorded`, `proposed` and `quorum` hold the proof types on which safety depends.
 
 pub(crate) mod checkpoint;
 pub mod codecs;
 pub mod diverged;
 pub(crate) mod dropped;
-pub mod election;
 pub mod evidence;
 pub(crate) mod exactly_once;
 pub(crate) mod identity;
@@ -18,6 +17,7 @@ pub mod members;
 pub(crate) mod message_queue;
 pub mod output;
 pub mod proposed;
+pub mod protocol;
 pub mod quorum;
 pub(crate) mod read_index;
 pub mod recorded;

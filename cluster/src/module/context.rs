@@ -8,8 +8,8 @@ use crate::{
     consensus::{
         codecs::{ClusterTimeUnit, mark::ClusterComponentType},
         diverged::StopDiverged,
-        election,
         members::Members,
+        protocol,
         rules::Rules,
         time_unit::LogCompatibility,
         versions::{LogFormat, Validator},
@@ -335,8 +335,8 @@ impl ModuleContext {
         }
     }
 
-    pub(super) fn election(&self, members: &Members, live_join_window: i64) -> election::Settings {
-        let mut settings = election::Settings::new(self.member_id, members.ids());
+    pub(super) fn election(&self, members: &Members, live_join_window: i64) -> protocol::Settings {
+        let mut settings = protocol::Settings::new(self.member_id, members.ids());
         settings.rules = self.rules;
         settings.appointed_leader = self.appointed_leader_id;
         settings.bootstrap = self.bootstrap;

@@ -5,11 +5,10 @@ use taranis_runtime::{clock::Now, readiness::Schedule};
 use super::{commands::member_queries::NO_MEMBER, component::Due, log::Log};
 use crate::{
     archive_ops::recording::LogRecording,
-    consensus::election::Stage,
     consensus::{
-        election::{
+        protocol::{
             Closed, Common, Deadlines, Effect, Effects, ExecutorInput, Following, Image, Leading,
-            Packet, Recovered, Settings, State, StepInputs, step,
+            Packet, Recovered, Settings, Stage, State, StepInputs, step,
         },
         recorded::Recorded,
     },

@@ -16,19 +16,17 @@ use super::{
 };
 use crate::{
     archive_ops::offer::BackupInfo,
-    consensus::codecs::repair::LogQuery,
-    consensus::election::To,
     consensus::{
         codecs::{
-            digest::ServiceDigest, log::ClusterActionRequest, roster::ChangeVerdict,
-            transfer::GetReady,
+            digest::ServiceDigest, log::ClusterActionRequest, repair::LogQuery,
+            roster::ChangeVerdict, transfer::GetReady,
         },
-        election::{Effect, ExecutorInput},
         evidence::Rank,
         lateness::{
             CopyFailure, Lateness, LeaderRefusal, MemberState, Probe, Resignation, SentPosition,
         },
         output::OutputSourceQuery,
+        protocol::{Effect, ExecutorInput, To},
         read_index::ReadMessage,
     },
     storage::recording_log::At,

@@ -18,9 +18,9 @@ use super::{
 use crate::{
     archive_ops::store::Store,
     consensus::{
-        election::{NodeStateEntry, Outcome, Ticket},
         members::Members,
         proposed::TermProposed,
+        protocol::{NodeStateEntry, Outcome, Ticket},
         roster::{Incarnation, Standing, Stored},
     },
     storage::{

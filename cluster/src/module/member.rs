@@ -26,7 +26,7 @@ use super::{
     wake::{Pacing, Urgency},
 };
 use crate::consensus::{
-    election::{Effect, ExecutorInput, Outcome, Packet},
+    protocol::{Effect, ExecutorInput, Outcome, Packet},
     roster::Membership,
 };
 

@@ -13,7 +13,7 @@
 //!
 //! The numbers are the default stream ids. Start with [`ConsensusModule`], the agent. Then read
 //! `member`, which contains the duty cycle and drives the election, and `components`, which lists
-//! everything else that it runs. The state machine in `crate::consensus::election` makes every
+//! everything else that it runs. The state machine in `crate::consensus::protocol` makes every
 //! decision on which safety depends. This module manages the streams, recordings and files.
 //!
 //! | Files | Contents |

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     consensus::{
-        election::{Code, Effect, ExecutorInput, Outcome, Reason, Report, Role, Ticket, To},
+        protocol::{Code, Effect, ExecutorInput, Outcome, Reason, Report, Role, Ticket, To},
         quorum::Committed,
         term_history::Change,
         versions::LogFormat,

@@ -3,8 +3,8 @@
 
 use super::component::Resources;
 use crate::consensus::{
-    election::{Ticket, To, UnsentMessage},
     proposed::TermProposed,
+    protocol::{Ticket, To, UnsentMessage},
 };
 
 /// The messages that wait for a disk write, each with the ticket of that write.

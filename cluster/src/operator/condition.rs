@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     backup::{BACKUP_DIVERGED, BACKUP_LAG, BackupState},
-    consensus::{election::Code, output::Gap},
+    consensus::{output::Gap, protocol::Code},
     module::{
         MemberRole,
         monitoring::{

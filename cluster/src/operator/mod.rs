@@ -34,7 +34,7 @@ use taranis_runtime::{clock::Now, mem::counters::CountersReader};
 use taranis_transport::counters::type_id;
 
 pub use crate::tools::stopped_member::StoppedMember;
-use crate::{command_line::Progress, consensus::election::Code, module::MemberRole};
+use crate::{command_line::Progress, consensus::protocol::Code, module::MemberRole};
 pub(crate) use activation::{ACTIVATE, PendingActivation};
 pub use backup::Backup;
 pub use changes::MemberChanges;

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     consensus::{
-        election::NodeStateEntry,
+        protocol::NodeStateEntry,
         roster::{Roster, Stored},
     },
     storage::{

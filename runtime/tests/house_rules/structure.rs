@@ -7,7 +7,7 @@ use crate::{CRATES, sources};
 /// The number of files over which the methods of one type may be spread.
 const FILES_PER_TYPE: usize = 3;
 /// The consensus state machine is exempt. Its files are the rules of one function.
-const ELECTION: &str = "cluster/src/consensus/election/";
+const PROTOCOL: &str = "cluster/src/consensus/protocol/";
 
 /// Returns the name of the type that a line declares.
 fn declared_type(line: &str) -> Option<&str> {
@@ -138,7 +138,7 @@ fn spread_types(texts: &[(String, String)]) -> Vec<String> {
             .insert(file);
     }
     files.retain(|(_, home), files| {
-        files.len() > FILES_PER_TYPE && !home.starts_with(ELECTION) && *home != ENVIRONMENT
+        files.len() > FILES_PER_TYPE && !home.starts_with(PROTOCOL) && *home != ENVIRONMENT
     });
     files
         .iter()
@@ -295,7 +295,7 @@ fn a_layer_of_the_cluster_uses_only_those_before_it() {
         1
     );
     assert_eq!(
-        count("client/mod.rs", "super::module::f(crate::election::A)"),
+        count("client/mod.rs", "super::module::f(crate::protocol::A)"),
         2
     );
     assert_eq!(
@@ -315,12 +315,12 @@ fn a_layer_of_the_cluster_uses_only_those_before_it() {
 const FILES_PER_FOLDER: usize = 20;
 
 #[test]
-fn no_folder_but_the_election_has_more_than_twenty_files() {
+fn no_folder_but_the_protocol_has_more_than_twenty_files() {
     let mut counts = BTreeMap::<String, usize>::new();
     for (name, _) in CRATES.into_iter().flat_map(sources) {
         let (folder, file) = name.rsplit_once('/').unwrap();
         let is_root = ["mod.rs", "lib.rs", "main.rs"].contains(&file);
-        if name.contains("/src/") && !is_root && !name.starts_with(ELECTION) {
+        if name.contains("/src/") && !is_root && !name.starts_with(PROTOCOL) {
             *counts.entry(folder.to_owned()).or_default() += 1;
         }
     }

@@ -7,23 +7,23 @@ use std::fmt;
 use taranis_runtime::sbe::{self, Field, Malformed, Reader, TooSmall, Writer};
 
 use super::CLUSTER;
-use crate::consensus::election::{self, Proven};
+use crate::consensus::protocol::{self, Proven};
 
 /// A term or position that its sender must have persisted before sending it (09 §19.4 P, F). It can
 /// be obtained only from a [`Proven`] message, which carries the proof that it may be sent, or by
 /// decoding a received message.
 ///
 /// ```
-/// # use taranis_cluster::{codecs::consensus::AppendPosition, election::{self, Proven}};
-/// fn report(report: &Proven<election::AppendPosition>) -> AppendPosition { report.into() }
+/// # use taranis_cluster::{codecs::consensus::AppendPosition, protocol::{self, Proven}};
+/// fn report(report: &Proven<protocol::AppendPosition>) -> AppendPosition { report.into() }
 /// ```
 /// A message without the proof cannot be encoded:
 /// ```compile_fail
-/// # use taranis_cluster::{codecs::consensus::AppendPosition, election::{self, Proven}};
-/// fn report(report: &election::AppendPosition) -> AppendPosition { report.into() }
+/// # use taranis_cluster::{codecs::consensus::AppendPosition, protocol::{self, Proven}};
+/// fn report(report: &protocol::AppendPosition) -> AppendPosition { report.into() }
 /// ```
 /// ```compile_fail
-/// # use taranis_cluster::{codecs::consensus::AppendPosition, election::{self, Proven}};
+/// # use taranis_cluster::{codecs::consensus::AppendPosition, protocol::{self, Proven}};
 /// fn report(at: i64) -> AppendPosition {
 ///     AppendPosition { leadership_term_id: 1, log_position: at, follower_member_id: 1, flags: 0 }
 /// }
@@ -65,8 +65,8 @@ impl Field for Attested {
     }
 }
 
-impl From<&Proven<election::RequestVote>> for RequestVote {
-    fn from(proven: &Proven<election::RequestVote>) -> Self {
+impl From<&Proven<protocol::RequestVote>> for RequestVote {
+    fn from(proven: &Proven<protocol::RequestVote>) -> Self {
         let request = proven.message();
         Self {
             log_leadership_term_id: request.log_leadership_term_id,
@@ -78,8 +78,8 @@ impl From<&Proven<election::RequestVote>> for RequestVote {
     }
 }
 
-impl From<&Proven<election::Vote>> for Vote {
-    fn from(proven: &Proven<election::Vote>) -> Self {
+impl From<&Proven<protocol::Vote>> for Vote {
+    fn from(proven: &Proven<protocol::Vote>) -> Self {
         let vote = proven.message();
         Self {
             candidate_term_id: Attested(vote.candidate_term_id),
@@ -92,8 +92,8 @@ impl From<&Proven<election::Vote>> for Vote {
     }
 }
 
-impl From<&Proven<election::AppendPosition>> for AppendPosition {
-    fn from(proven: &Proven<election::AppendPosition>) -> Self {
+impl From<&Proven<protocol::AppendPosition>> for AppendPosition {
+    fn from(proven: &Proven<protocol::AppendPosition>) -> Self {
         let report = proven.message();
         Self {
             leadership_term_id: Attested(report.leadership_term_id),

@@ -2,7 +2,7 @@
 //! nothing in it can be out of date.
 
 use crate::consensus::{
-    election::{Common, State},
+    protocol::{Common, State},
     rules::Rules,
 };
 

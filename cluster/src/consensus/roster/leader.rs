@@ -14,7 +14,7 @@ use super::{
     membership::Action,
     plan::{Facts, Step},
 };
-use crate::consensus::election::RosterInput;
+use crate::consensus::protocol::RosterInput;
 
 /// The changes of one established leader.
 #[derive(Debug)]

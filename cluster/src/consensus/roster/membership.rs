@@ -17,10 +17,10 @@ use super::{
     view::{Role, Trailers, View},
 };
 use crate::consensus::{
-    election::{Common, RosterInput, State},
     evidence::Rank,
     identity::Identity,
     members::Member,
+    protocol::{Common, RosterInput, State},
 };
 
 /// A rank that no log has.

@@ -29,7 +29,7 @@ fn roster(identity: u64, version: u32) -> Roster {
 /// Returns the membership of node 1, whose settings list no other member.
 fn started(incarnation: Incarnation, standing: Standing) -> Membership {
     let configured = Members::new(vec![member(1)]).unwrap();
-    let settings = crate::consensus::election::Settings::new(1, vec![1]);
+    let settings = crate::consensus::protocol::Settings::new(1, vec![1]);
     let stored = Stored {
         incarnation,
         standing,

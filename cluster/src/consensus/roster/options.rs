@@ -2,8 +2,8 @@
 
 use super::Past;
 use crate::consensus::{
-    election::Settings,
     members::{Member, Members},
+    protocol::Settings,
 };
 
 /// The settings of a node's membership.

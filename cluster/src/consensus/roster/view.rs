@@ -2,9 +2,9 @@
 
 use super::{Entry, Roster, RosterVersion, Sender};
 use crate::consensus::{
-    election::{Closed, Common, Settings, State},
     evidence::Rank,
     lateness::Obstacle,
+    protocol::{Closed, Common, Settings, State},
     recorded::Recorded,
 };
 

@@ -10,7 +10,7 @@ use super::{toggles::Toggle, versions_round::Round};
 use crate::{
     NOTICE,
     consensus::{
-        election::To,
+        protocol::To,
         versions::{LogFormat, Supported, VersionsAnswer, VersionsQuery},
     },
     module::{

@@ -17,7 +17,7 @@ use crate::{
             consensus::{TerminationAck, TerminationPosition},
             service::RequestServiceAck,
         },
-        election::To,
+        protocol::To,
     },
     module::{
         component::{Component, Due, needs},

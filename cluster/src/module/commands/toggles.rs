@@ -9,7 +9,7 @@ use super::outcome::{OrderOutcome, PendingCommand};
 use crate::{
     consensus::{
         codecs::{ClusterAction, log::ClusterActionRequest},
-        election::ExecutorInput,
+        protocol::ExecutorInput,
     },
     module::{
         component::{Component, Create, Due, needs},

@@ -4,7 +4,7 @@ use taranis_runtime::clock::Now;
 
 use crate::{
     consensus::{
-        election::To,
+        protocol::To,
         versions::{Supported, VersionsAnswer, VersionsQuery},
     },
     module::{events::Outbox, member_list::MemberList},

@@ -16,7 +16,7 @@ use taranis_transport::{
 
 use self::text::{DISPUTE_REMEDIES, REMEDIES, ids, of_file, whom};
 use crate::{
-    archive_ops::snapshot::SnapshotError, consensus::election::Fatal,
+    archive_ops::snapshot::SnapshotError, consensus::protocol::Fatal,
     storage::file_writer::WriteFailed,
 };
 

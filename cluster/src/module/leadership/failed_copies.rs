@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use crate::{
     consensus::{
-        election::{Code, Reason},
         lateness::CopyFailure,
+        protocol::{Code, Reason},
     },
     module::election_state::Election,
 };

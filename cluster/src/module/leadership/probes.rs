@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    consensus::{election::To, lateness::Probe},
+    consensus::{lateness::Probe, protocol::To},
     module::monitoring::commit_watch::CommitWatchNeeds,
 };
 

@@ -15,8 +15,8 @@ use taranis_runtime::clock::Now;
 use crate::{
     consensus::{
         codecs::transfer::GetReady,
-        election::{ExecutorInput, To},
         lateness::Obstacle,
+        protocol::{ExecutorInput, To},
         rules::PROTOCOL_JAVA,
     },
     module::{

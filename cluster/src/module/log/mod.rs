@@ -34,7 +34,7 @@ use crate::{
             log::{ClusterActionRequest, NewLeadershipTermEvent},
             pack::Pack,
         },
-        election,
+        protocol,
         quorum::Committed,
         rules::Rules,
         term_history::TermEvent,
@@ -344,11 +344,11 @@ impl Log {
     ///
     /// Except under Aeron's rules, an image also counts as closed if it lacks data that the leader
     /// can no longer retransmit, so that the follower catches up from a replay.
-    pub(crate) fn image(&self, recorded: i64, rules: Rules) -> Option<election::Image> {
+    pub(crate) fn image(&self, recorded: i64, rules: Rules) -> Option<protocol::Image> {
         let reading = self.reading.as_ref().filter(|reading| reading.is_live)?;
         let end_of_stream = recorded >= reading.image.info().end_of_stream_position();
         let is_given_up = rules.is_strict_or_mixed() && self.is_overrun;
-        Some(election::Image {
+        Some(protocol::Image {
             position: recorded,
             closed: end_of_stream || is_given_up || reading.image.is_closed(),
             end_of_stream,

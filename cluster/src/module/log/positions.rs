@@ -1,6 +1,6 @@
 //! What simulations and debug builds assert about a member's log positions after each duty cycle.
 
-use crate::{consensus::election::State, module::component::Resources};
+use crate::{consensus::protocol::State, module::component::Resources};
 
 /// A member's positions in the log at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 use taranis_runtime::clock::Now;
 
 use crate::{
-    consensus::election::ExecutorInput,
+    consensus::protocol::ExecutorInput,
     module::{
         component::{Component, Due, needs},
         error::ModuleError,

@@ -11,7 +11,7 @@ use crate::{
         link::Request,
         retention::{Purged, Retention},
     },
-    consensus::election::ExecutorInput,
+    consensus::protocol::ExecutorInput,
     module::{
         commands::outcome::OrderOutcome,
         component::{Component, Create, Due, needs},

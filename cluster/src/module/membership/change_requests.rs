@@ -6,7 +6,7 @@ use crate::{
     NOTICE,
     consensus::{
         codecs::roster::{ChangeAnswer, ChangeRequest, ChangeVerdict},
-        election::To,
+        protocol::To,
         roster::{Answer, Change, History, View},
     },
     module::{

@@ -7,10 +7,10 @@ use crate::{
     NOTICE,
     consensus::{
         codecs::roster::{Hello, RosterMessage},
-        election::{ExecutorInput, RosterInput, To},
         evidence::Rank,
         identity::Identity,
         members::{Member, Members},
+        protocol::{ExecutorInput, RosterInput, To},
         roster::{Action, Roster, Sender, View},
     },
     module::{

@@ -17,8 +17,8 @@ use super::{
 use crate::{
     NOTICE,
     consensus::{
-        election::{Code, ExecutorInput, Following, To},
         lateness::SentPosition,
+        protocol::{Code, ExecutorInput, Following, To},
     },
     module::{
         component::{Component, Create, Due, needs},

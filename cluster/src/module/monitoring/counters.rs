@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     consensus::{
-        election::{Code, Role},
         lateness::Obstacle,
+        protocol::{Code, Role},
         quorum::Committed,
         versions::Supported,
     },

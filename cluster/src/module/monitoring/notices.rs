@@ -7,7 +7,7 @@ use taranis_runtime::log_limiter::LogLimiter;
 
 use crate::{
     NOTICE,
-    consensus::election::{Code, Reason},
+    consensus::protocol::{Code, Reason},
 };
 
 const SECOND_NS: i64 = 1_000_000_000;

@@ -4,7 +4,7 @@
 //! the values of the member's counters. A counter that a Java member or an earlier release lacks is 0.
 
 use super::problem::Problem;
-use crate::{consensus::election::Code, module::monitoring::counters::ModuleState};
+use crate::{consensus::protocol::Code, module::monitoring::counters::ModuleState};
 
 /// The value of the services' lag while they load a snapshot.
 pub(crate) const LOADING: i64 = -1;

@@ -3,7 +3,7 @@
 use super::{commit_watch::CommitWatchNeeds, service_progress::ServiceProgress, waits::Waits};
 use crate::{
     archive_ops::snapshot::REPLAY_STREAM,
-    consensus::election::Code,
+    consensus::protocol::Code,
     module::services::{
         awaited::{Step, progress_of},
         replays::positions,

@@ -12,7 +12,7 @@ use taranis_transport::client::{Adding, ClientError, Counter};
 
 use super::stages::{STAGE_BOUNDS_NS, STAGES, Stages, VALUES_PER_STAGE};
 use crate::{
-    consensus::{codecs::ClusterTimeUnit, election::Common, roster::Stored},
+    consensus::{codecs::ClusterTimeUnit, protocol::Common, roster::Stored},
     module::{MemberRole, component::Resources},
     storage::recording_log::{RecordingLog, SnapshotEntry},
 };

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 
 use super::commit_watch::CommitWatchNeeds;
 use crate::{
-    consensus::election::{Code, Settings},
+    consensus::protocol::{Code, Settings},
     module::control::Activity,
 };
 

@@ -16,9 +16,9 @@ use crate::{
             backup::{BackupResponse, Snapshot},
             ingress::ChallengeResponse,
         },
-        election::To,
         evidence::Rank,
         members::Members,
+        protocol::To,
         term_history::TermHistory,
     },
     module::{

@@ -4,17 +4,19 @@
 use taranis_runtime::{clock::Now, sbe::Message as _};
 
 use super::duplicates::DuplicateWatch;
-use crate::consensus::{
-    election::{ExecutorInput, To},
-    lateness::LeaderRefusal,
-};
-use crate::module::{
-    component::{Component, Create, Due, needs},
-    error::ModuleError,
-    events::Event,
-    membership::missing_voters::MissingVoters,
-    monitoring::alarm::STALL_NS,
-    wake,
+use crate::{
+    consensus::{
+        lateness::LeaderRefusal,
+        protocol::{ExecutorInput, To},
+    },
+    module::{
+        component::{Component, Create, Due, needs},
+        error::ModuleError,
+        events::Event,
+        membership::missing_voters::MissingVoters,
+        monitoring::alarm::STALL_NS,
+        wake,
+    },
 };
 
 needs! {

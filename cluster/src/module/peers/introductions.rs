@@ -3,7 +3,7 @@
 use super::identity_filter::INTERVAL_NS;
 use crate::{
     consensus::{
-        election::To,
+        protocol::To,
         roster::{Membership, Standing},
     },
     module::{

@@ -7,9 +7,9 @@ use crate::{
     archive_ops::offer::BackupInfo,
     consensus::{
         codecs::{ConsensusMessage, consensus, roster::RosterMessage},
-        election::{self, Packet},
         evidence::Rank,
         identity::Trailer,
+        protocol::{self, Packet},
         read_index::ReadMessage,
         roster::{self, RosterVersion},
     },
@@ -35,8 +35,8 @@ pub(crate) struct FromMember {
 
 /// Encodes the message and returns its length, or `None` if the endpoint is too long to fit. In
 /// that case the member asks again after its timeout.
-pub(crate) fn encode(message: &election::Message, endpoint: &str, out: &mut [u8]) -> Option<usize> {
-    use election::Message as M;
+pub(crate) fn encode(message: &protocol::Message, endpoint: &str, out: &mut [u8]) -> Option<usize> {
+    use protocol::Message as M;
     match message {
         M::CanvassPosition(m) => consensus::CanvassPosition {
             log_leadership_term_id: m.log_leadership_term_id,
@@ -72,7 +72,7 @@ pub(crate) fn encode(message: &election::Message, endpoint: &str, out: &mut [u8]
     .ok()
 }
 
-const fn encode_term(m: &election::NewLeadershipTerm) -> consensus::NewLeadershipTerm {
+const fn encode_term(m: &protocol::NewLeadershipTerm) -> consensus::NewLeadershipTerm {
     consensus::NewLeadershipTerm {
         log_leadership_term_id: m.log_leadership_term_id,
         next_leadership_term_id: m.next_leadership_term_id,
@@ -272,8 +272,8 @@ pub(super) fn from_member(
     })
 }
 
-const fn decode_term(m: &consensus::NewLeadershipTerm) -> election::NewLeadershipTerm {
-    election::NewLeadershipTerm {
+const fn decode_term(m: &consensus::NewLeadershipTerm) -> protocol::NewLeadershipTerm {
+    protocol::NewLeadershipTerm {
         log_leadership_term_id: m.log_leadership_term_id,
         next_leadership_term_id: m.next_leadership_term_id,
         next_term_base_log_position: m.next_term_base_log_position,

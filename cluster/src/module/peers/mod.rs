@@ -28,12 +28,11 @@ use super::{
 };
 use crate::{
     client::{PROTOCOL_VERSION, following_name},
-    consensus::codecs::backup::BackupQuery,
     consensus::{
-        codecs::ConsensusMessage,
-        election::{self, To},
+        codecs::{ConsensusMessage, backup::BackupQuery},
         identity::{Identity, Trailer},
         members::{Member, Members},
+        protocol::{self, To},
         roster::{Contact, Membership, Sender},
     },
 };
@@ -59,7 +58,7 @@ pub(crate) struct Peers {
     received: VecDeque<FromMember>,
     events: VecDeque<Event>,
     /// The messages whose offer failed. They are retried until the election changes state.
-    unsent: Vec<(To, election::Message)>,
+    unsent: Vec<(To, protocol::Message)>,
     buffer: [u8; MESSAGE_MAX],
     /// The message that is being sent, followed by the trailer with the cluster identity and member
     /// id.
@@ -416,7 +415,7 @@ impl Peers {
     pub(crate) fn send(
         &mut self,
         to: To,
-        message: &election::Message,
+        message: &protocol::Message,
         endpoint: &str,
     ) -> Result<(), ModuleError> {
         if message.is_retried() {
@@ -443,7 +442,7 @@ impl Peers {
     fn offer(
         &mut self,
         to: To,
-        message: &election::Message,
+        message: &protocol::Message,
         endpoint: &str,
     ) -> Result<bool, ModuleError> {
         let Some(length) = encode(message, endpoint, &mut self.buffer) else {

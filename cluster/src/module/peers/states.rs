@@ -2,8 +2,8 @@
 
 use crate::{
     consensus::{
-        election::Code,
         lateness::{MemberState, Obstacle},
+        protocol::Code,
     },
     module::{
         component::{Component, Create, Due, needs},

@@ -12,7 +12,7 @@ use crate::{
             consensus::CommitPosition,
             query::{QUERY_HEAD, Query},
         },
-        election::To,
+        protocol::To,
         read_index::{Output, ReadMessage, ReadProtocol},
     },
     module::{

@@ -4,7 +4,7 @@
 use taranis_archive::conductor::inspector::Request;
 
 use super::RepairNeeds;
-use crate::{consensus::election::ExecutorInput, module::monitoring::alarm::STALL_NS};
+use crate::{consensus::protocol::ExecutorInput, module::monitoring::alarm::STALL_NS};
 
 /// A cut that waits for its copy. The member abstains meanwhile.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     consensus::{
         codecs::repair::{LogBytes, LogQuery},
-        election::To,
+        protocol::To,
     },
     module::monitoring::alarm::STALL_NS,
 };

@@ -18,7 +18,7 @@ use super::{
     reads::Purpose,
     tail_supply::{Answer, READ_TIMEOUT_NS, Status, query_of},
 };
-use crate::consensus::election::To;
+use crate::consensus::protocol::To;
 
 /// The check of one damaged range.
 #[derive(Debug)]

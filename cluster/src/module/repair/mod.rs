@@ -52,7 +52,7 @@ use crate::{
     archive_ops::link::{LogShape, RecordingInfo},
     consensus::{
         codecs::repair::LogBytes,
-        election::{ExecutorInput, State},
+        protocol::{ExecutorInput, State},
     },
     storage::recording_log::{At, RecordingLog, SnapshotSet},
 };

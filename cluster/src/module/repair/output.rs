@@ -15,8 +15,8 @@ use taranis_transport::frame::DataHeader;
 use super::{RepairNeeds, frames::UNIT, log::BLOCK, ranges::DamagedRanges, reads};
 use crate::consensus::{
     codecs::repair::{HashedOutputQuery, OutputBytes, OutputQuery},
-    election::To,
     output::{Cursor, MESSAGE_MAX, TERM_LENGTH},
+    protocol::To,
 };
 
 /// The next message begins within this distance, even after the longest message and a term's padding.

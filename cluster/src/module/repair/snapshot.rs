@@ -7,7 +7,7 @@ use crate::{
         replication::Origin,
         snapshot_fetch::{Copies, SnapshotFetch, Source},
     },
-    consensus::{codecs::repair::SnapshotWanted, election::To},
+    consensus::{codecs::repair::SnapshotWanted, protocol::To},
     module::{
         control::Activity, error::ModuleError, events::Event, monitoring::alarm::STALL_NS,
         peers::origins::copy_timeout_ns,

@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     archive_ops::link::LogShape,
-    consensus::{election::To, rules::Rules},
+    consensus::{protocol::To, rules::Rules},
     module::{error::ModuleError, monitoring::alarm::STALL_NS, tasks::EVENT_LENGTH},
 };
 

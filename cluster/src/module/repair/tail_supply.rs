@@ -13,8 +13,8 @@ use super::{
 };
 use crate::consensus::{
     codecs::repair::{TailAnswer, TailQuery},
-    election::To,
     evidence::Rank,
+    protocol::To,
 };
 
 /// The time after which a read that the archive has not answered is requested again.

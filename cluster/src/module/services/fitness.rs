@@ -2,7 +2,7 @@
 //! problem, and keeps the leadership away from a member that is unfit or unchecked.
 
 use crate::{
-    consensus::{diverged::Fitness, election::ExecutorInput},
+    consensus::{diverged::Fitness, protocol::ExecutorInput},
     module::{
         component::{Component, Create, Due, needs},
         control::Activity,

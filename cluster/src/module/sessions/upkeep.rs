@@ -3,7 +3,7 @@
 use taranis_runtime::clock::Now;
 
 use crate::{
-    consensus::election::Effect,
+    consensus::protocol::Effect,
     module::{
         component::{Component, Due, needs},
         control::Activity,

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     consensus::{
         codecs::repair::{NewestSnapshot, NewestSnapshotQuery, SnapshotWanted},
-        election::{Effect, To},
+        protocol::{Effect, To},
     },
     module::{
         commands::outcome::OrderOutcome,

@@ -11,7 +11,7 @@ use super::single_read::SingleRead;
 use crate::{
     archive_ops::{link::RecordingInfo, login::ArchiveLogin},
     consensus::{
-        election::FirstSource,
+        protocol::FirstSource,
         rules::Rules,
         versions::{FIRST_VERSION, Supported, Validator},
     },

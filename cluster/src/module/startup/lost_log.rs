@@ -5,8 +5,8 @@ use std::path::Path;
 use crate::{
     archive_ops::link::RecordingInfo,
     consensus::{
-        election::{NodeStateEntry, Outcome, Ticket},
         proposed::TermProposed,
+        protocol::{NodeStateEntry, Outcome, Ticket},
         roster::Past,
     },
     module::{error::ModuleError, faults::Faults, files::ModuleFiles},

@@ -32,14 +32,13 @@ use crate::{
         recording::LogRecording,
     },
     consensus::{
-        election::{CommitPacing, NodeStateEntry, Recovered, Settings},
         members::Members,
         proposed::TermProposed,
+        protocol::{CommitPacing, NodeStateEntry, Recovered, Settings},
         quorum::Committed,
         roster::{Membership, Options},
         versions::Validator,
     },
-    module::repair::RepairStart,
     module::{
         channels::archive_control,
         component::Resources,
@@ -59,6 +58,7 @@ use crate::{
             phase::LOADING,
         },
         peers::{self, Peers, states::MemberStates},
+        repair::RepairStart,
         services::{
             self, Services, history::Comparisons, replays::Replays, requests::ServiceRequests,
         },

@@ -7,16 +7,16 @@ use super::unlisted_terms::UnlistedTerms;
 use crate::{
     archive_ops::link::Request,
     consensus::{
-        election::{Common, Effect, ExecutorInput, Outcome, Ticket},
+        protocol::{Common, Effect, ExecutorInput, Outcome, Ticket},
         term_history::{TermEntry, TermEvent, TermHistory},
     },
     module::{
         component::{Component, Due, needs},
+        control::Activity,
         error::ModuleError,
         events::Event,
-        tasks::Scan,
+        tasks::{EVENT_LENGTH, Scan},
     },
-    module::{control::Activity, tasks::EVENT_LENGTH},
     storage::recording_log::{SnapshotSet, TermMetadata},
 };
 

@@ -11,7 +11,7 @@ use super::term_history_check::HistoryCheckNeeds;
 use crate::{
     archive_ops::link::RecordingInfo,
     consensus::{
-        election::Common,
+        protocol::Common,
         term_history::{TermEvent, TermHistory},
     },
     module::tasks::Scan,

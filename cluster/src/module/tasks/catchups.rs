@@ -8,7 +8,7 @@ use taranis_runtime::retry_backoff::RetryBackoff;
 
 use crate::{
     archive_ops::orders::{Kind, Order},
-    consensus::election::Effect,
+    consensus::protocol::Effect,
     module::{
         channels,
         component::{Component, Due, needs},

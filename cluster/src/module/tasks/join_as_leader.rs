@@ -6,7 +6,7 @@ use taranis_transport::uri::ChannelUri;
 
 use super::{Polled, Progress, TaskNeeds, join_services::JoinServices, record::Record};
 use crate::{
-    consensus::election::{Outcome, Role},
+    consensus::protocol::{Outcome, Role},
     module::{channels, error::ModuleError},
 };
 

@@ -3,7 +3,7 @@
 use super::TaskNeeds;
 use crate::{
     archive_ops::orders::Order,
-    consensus::{codecs::service::JoinLog, election::Role},
+    consensus::{codecs::service::JoinLog, protocol::Role},
     module::error::ModuleError,
 };
 

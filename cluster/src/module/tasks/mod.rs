@@ -20,7 +20,7 @@ mod subscribe;
 mod truncate;
 
 use super::{component::needs, error::ModuleError};
-use crate::consensus::election::Outcome;
+use crate::consensus::protocol::Outcome;
 
 pub(crate) use catchups::Catchups;
 pub(crate) use join_as_leader::JoinAsLeader;

@@ -7,7 +7,7 @@ use taranis_transport::client::{ExclusivePublication, Pending};
 use super::{Polled, Progress, TaskNeeds};
 use crate::{
     archive_ops::link::{LogShape, Request},
-    consensus::election::Outcome,
+    consensus::protocol::Outcome,
     module::{
         channels::{self, Tags},
         error::ModuleError,

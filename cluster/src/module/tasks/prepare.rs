@@ -5,7 +5,7 @@ use taranis_runtime::retry_backoff::RetryBackoff;
 use taranis_transport::counters::type_id;
 
 use super::{Polled, Progress, TaskNeeds};
-use crate::{archive_ops::link::Request, consensus::election::Outcome, module::log::Leaving};
+use crate::{archive_ops::link::Request, consensus::protocol::Outcome, module::log::Leaving};
 
 /// How long to wait for the sockets of the previous log subscription to close.
 const SOCKETS_NS: i64 = 1_000_000_000;

@@ -4,7 +4,7 @@ use taranis_transport::client::{Image, Subscription};
 
 use super::{Polled, Progress, TaskNeeds, join_services::JoinServices, local_replay::LocalReplay};
 use crate::{
-    consensus::election::{Outcome, Role},
+    consensus::protocol::{Outcome, Role},
     module::{error::ModuleError, log::Reading},
 };
 

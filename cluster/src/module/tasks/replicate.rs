@@ -8,7 +8,7 @@ use crate::{
         orders::{Kind, Order},
         replication::Origin,
     },
-    consensus::election::Outcome,
+    consensus::protocol::Outcome,
     module::error::ModuleError,
 };
 

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     consensus::{
-        election::{Effect, ExecutorInput, Ticket},
+        protocol::{Effect, ExecutorInput, Ticket},
         quorum::Committed,
     },
     module::{

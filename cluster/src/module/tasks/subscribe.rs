@@ -4,7 +4,7 @@ use taranis_transport::client::{ImageHandlers, Pending, Subscription};
 
 use super::{Polled, Progress, TaskNeeds};
 use crate::{
-    consensus::election::{Outcome, Source},
+    consensus::protocol::{Outcome, Source},
     module::{
         channels::{self, Tags},
         error::ModuleError,

@@ -6,7 +6,7 @@ use crate::{
         deletion::{Deletion, Reason},
         link::Request,
     },
-    consensus::election::{ExecutorInput, Outcome},
+    consensus::protocol::{ExecutorInput, Outcome},
 };
 
 /// A task that truncates the log recording. It does so even at the current end, because a crash may

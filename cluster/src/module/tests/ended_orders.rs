@@ -5,7 +5,7 @@ use taranis_transport::client::ExclusivePublication;
 
 use super::world::World;
 use crate::{
-    consensus::election::Outcome,
+    consensus::protocol::Outcome,
     module::{
         channels::Tags,
         tasks::{JoinAsLeader, Prepare, Replicate, Task},

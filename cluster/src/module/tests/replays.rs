@@ -5,7 +5,7 @@ use taranis_transport::client::{ExclusivePublication, Image, ImageHandlers, Subs
 
 use super::world::World;
 use crate::{
-    consensus::{codecs::SessionMessageHeader, election::Outcome, quorum::Committed},
+    consensus::{codecs::SessionMessageHeader, protocol::Outcome, quorum::Committed},
     module::{
         channels,
         sessions::{SessionSettings, Sessions},

@@ -197,7 +197,7 @@ impl World {
     }
 
     /// Runs duty cycles until the task is done.
-    pub(super) fn finish(&mut self, task: &mut Task) -> crate::consensus::election::Outcome {
+    pub(super) fn finish(&mut self, task: &mut Task) -> crate::consensus::protocol::Outcome {
         for _ in 0..CYCLES_MAX {
             if let Some(Progress::Done(outcome)) = self.turn(&mut [task]).pop() {
                 return outcome;

@@ -10,7 +10,7 @@ use taranis_transport::{
 };
 
 use crate::{
-    consensus::election::{Code, Role},
+    consensus::protocol::{Code, Role},
     module::{
         MemberRole,
         monitoring::{

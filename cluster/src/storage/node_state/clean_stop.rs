@@ -25,7 +25,7 @@ use super::{
     decode, encode_ours, sector_with, with_sync_flag,
 };
 use crate::{
-    consensus::election::NodeStateEntry,
+    consensus::protocol::NodeStateEntry,
     storage::{
         damage,
         recording_log::layout,

@@ -9,7 +9,7 @@ use super::{
     checksum::{Finding, check},
     decode, i32_at,
 };
-use crate::{consensus::election::NodeStateEntry, storage::whole_file::read_existing};
+use crate::{consensus::protocol::NodeStateEntry, storage::whole_file::read_existing};
 
 /// Returns the format and the Taranis entry of the file in a cluster directory, if there is one.
 pub(crate) fn inspect(

@@ -42,8 +42,8 @@ use super::{
     whole_file,
 };
 use crate::consensus::{
-    election::{NodeStateEntry, Outcome, Ticket, Truncation},
     proposed::TermProposed,
+    protocol::{NodeStateEntry, Outcome, Ticket, Truncation},
 };
 
 /// The file's name in the cluster directory.

@@ -29,7 +29,7 @@ use super::{
     whole_file,
 };
 use crate::consensus::{
-    election::{Outcome, Ticket},
+    protocol::{Outcome, Ticket},
     term_history::{Change, PlannedHistory, TermEntry, TermHistory, TermHistoryWritten},
 };
 pub(crate) use snapshots::{At, Part, SnapshotSet};

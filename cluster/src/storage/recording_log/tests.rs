@@ -7,7 +7,7 @@ use taranis_runtime::{
 
 use super::*;
 use crate::{
-    consensus::election::NodeStateEntry,
+    consensus::protocol::NodeStateEntry,
     storage::node_state::{self, NodeState},
 };
 

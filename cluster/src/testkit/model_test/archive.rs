@@ -6,7 +6,7 @@ use super::{
     member::{LogSubscription, ModelMember},
     world::World,
 };
-use crate::consensus::election::{ExecutorInput, Outcome, Ticket};
+use crate::consensus::protocol::{ExecutorInput, Outcome, Ticket};
 
 /// An archive operation that extends a member's log in the background: a replication, or the
 /// recording of a log stream that the member no longer reads.

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use super::{history::History, member::ModelMember};
 use crate::consensus::{
-    election::{Effect, Message},
     evidence::{FollowerProgress, Kind},
+    protocol::{Effect, Message},
     quorum::threshold,
     rules::Rules,
 };

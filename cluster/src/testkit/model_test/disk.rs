@@ -3,8 +3,8 @@
 
 use super::snapshot::Snapshot;
 use crate::consensus::{
-    election::{NodeStateEntry, Recovered},
     proposed::TermProposed,
+    protocol::{NodeStateEntry, Recovered},
     recorded::Recorded,
     roster::Stored,
     term_history::{Change, TermEvent, TermHistory, TermHistoryWritten},

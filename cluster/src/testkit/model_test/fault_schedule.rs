@@ -8,7 +8,7 @@ use super::{
     random::{isolate, start, wipe},
     world::World,
 };
-use crate::consensus::election::Code;
+use crate::consensus::protocol::Code;
 
 /// The number of rounds to wait for the rival to reach its target state.
 const TIMEOUT: u64 = 80;

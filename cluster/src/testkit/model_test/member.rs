@@ -12,11 +12,11 @@ use super::{
     transfer::LeadershipTransfer,
 };
 use crate::consensus::{
-    election::{
+    identity::Identity,
+    protocol::{
         Closed, Common, Effect, Effects, ExecutorInput, Image, Outcome, Settings, Source, State,
         StepInputs, Ticket, step,
     },
-    identity::Identity,
 };
 
 /// A pending blocking operation, such as a disk write, and the round in which it completes.

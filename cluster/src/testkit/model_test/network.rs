@@ -1,7 +1,7 @@
 //! The model of the network, which can delay, reorder and drop messages, and cut links.
 
 use super::rng::Rng;
-use crate::consensus::{election::Packet, roster::Sender};
+use crate::consensus::{protocol::Packet, roster::Sender};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InFlight {

@@ -12,7 +12,7 @@ use super::{
     world::World,
 };
 use crate::consensus::{
-    election::{ExecutorInput, Outcome, Ticket},
+    protocol::{ExecutorInput, Outcome, Ticket},
     term_history::PlannedHistory,
 };
 

@@ -16,7 +16,7 @@ use super::{
     transfer::LeadershipTransfer,
     world::{Edge, World},
 };
-use crate::consensus::{election::Code, rules::Rules};
+use crate::consensus::{protocol::Code, rules::Rules};
 
 /// The members that follow Aeron's rules, as Java members do. If there are any, the network is kept
 /// reliable, because these members can lose acknowledged data when messages are lost.

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::member::ModelMember;
 use crate::consensus::{
-    election::{Effect, Packet, Report, Source, To, UnsentMessage},
+    protocol::{Effect, Packet, Report, Source, To, UnsentMessage},
     term_history::{Change, TermHistory},
 };
 
@@ -124,11 +124,11 @@ fn change_of(change: &Change) -> String {
     }
 }
 
-fn packet_of_request(request: &crate::consensus::election::RequestVote) -> String {
+fn packet_of_request(request: &crate::consensus::protocol::RequestVote) -> String {
     packet(&Packet::RequestVote(*request))
 }
 
-fn packet_of_vote(vote: &crate::consensus::election::Vote) -> String {
+fn packet_of_vote(vote: &crate::consensus::protocol::Vote) -> String {
     packet(&Packet::Vote(*vote))
 }
 

@@ -26,7 +26,7 @@ use super::{
     words::{Parsed, ScriptError, Words},
 };
 use crate::consensus::{
-    election::{
+    protocol::{
         APPEND_POSITION_FLAG_CATCHUP, AppendPosition, CanvassPosition, CatchupPosition,
         CommitPosition, Effect, Effects, ExecutorInput, NewLeadershipTerm, NodeStateEntry, Outcome,
         Packet, RequestVote, Settings, State, StopCatchup, Ticket, Truncation, Vote,

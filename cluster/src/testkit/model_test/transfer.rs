@@ -2,7 +2,7 @@
 //! (spec 09 §19.4).
 
 use super::world::World;
-use crate::consensus::election::ExecutorInput;
+use crate::consensus::protocol::ExecutorInput;
 
 /// The number of rounds after which a leader abandons a transfer and resumes appending.
 const TIMEOUT: u64 = 10;

@@ -17,7 +17,7 @@ use super::{
     transfer::LeadershipTransfer,
 };
 use crate::consensus::{
-    election::{
+    protocol::{
         Closed, Code, Effect, Effects, ExecutorInput, Outcome, Packet, Reason, Settings, State,
         Ticket, To,
     },

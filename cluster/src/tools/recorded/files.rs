@@ -21,7 +21,7 @@ use taranis_runtime::{
 use super::error::ReplayError;
 use crate::{
     archive_ops::snapshot::SnapshotReplay,
-    consensus::{codecs::mark::ClusterComponentType, election::NodeStateEntry},
+    consensus::{codecs::mark::ClusterComponentType, protocol::NodeStateEntry},
     operator::{
         error::of_file,
         files::{MODULE_MARK, mark_at, verified_log},

@@ -13,7 +13,7 @@ use super::{
     status::{ClusterStatus, Sighting},
 };
 use crate::{
-    admin::messages::Report, consensus::election::Code, module::MemberRole, node::NodeError,
+    admin::messages::Report, consensus::protocol::Code, module::MemberRole, node::NodeError,
     operator::LEADER, tools::private_driver::PrivateDriver,
 };
 

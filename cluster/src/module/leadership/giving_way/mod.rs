@@ -12,9 +12,9 @@ use self::decision::{Action, Facts, Memory, Stall, Voter, decide};
 use super::{failed_copies::FailedCopies, probes::Probes, transfer::transfer_refusal};
 use crate::{
     consensus::{
-        election::{Code, ExecutorInput, Leading, To},
         evidence::{FollowerProgress, Kind},
         lateness::{Lateness, Resignation},
+        protocol::{Code, ExecutorInput, Leading, To},
     },
     module::{
         control::Activity,

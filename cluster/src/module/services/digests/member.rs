@@ -9,7 +9,7 @@ use crate::{
     consensus::{
         checkpoint::HASH_FACTOR,
         codecs::digest::{DIGEST_VERSION_FACTOR, ServiceDigest},
-        election::To,
+        protocol::To,
     },
     module::{
         component::{Component, Due, needs},

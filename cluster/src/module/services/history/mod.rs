@@ -20,7 +20,7 @@ use crate::{
     consensus::{
         checkpoint::{Checkpoint, CheckpointAnswer, CheckpointQuery, HASH_FACTOR, series_of},
         codecs::digest::EndReads,
-        election::To,
+        protocol::To,
     },
     module::{
         component::{Component, Create, Due, needs},

@@ -5,7 +5,7 @@ use super::SnapshotInstallerNeeds;
 use crate::{
     archive_ops::snapshot_fetch::{Copies, SnapshotFetch},
     consensus::{
-        election::FirstSource,
+        protocol::FirstSource,
         versions::{FIRST_VERSION, Supported},
     },
     module::{

@@ -28,7 +28,7 @@ use crate::{
     },
     consensus::{
         codecs::repair::SnapshotWanted,
-        election::{Effect, ExecutorInput, Install, Outcome, Ticket, To},
+        protocol::{Effect, ExecutorInput, Install, Outcome, Ticket, To},
     },
     module::{
         component::{Component, Create, Due, needs},

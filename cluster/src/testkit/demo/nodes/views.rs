@@ -6,11 +6,13 @@ use taranis_runtime::mem::counters::{Counter, CountersReader};
 use taranis_transport::counters::type_id;
 
 use crate::{
-    consensus::election::Code,
+    consensus::protocol::Code,
     module::{MemberRole, monitoring::statistics::MEMBER_ROLE},
     operator::{ELECTED, LEADER},
-    testkit::demo::{application::CounterTypes, verify::ServiceState},
-    testkit::local_node::counters_of,
+    testkit::{
+        demo::{application::CounterTypes, verify::ServiceState},
+        local_node::counters_of,
+    },
 };
 
 /// The role names, indexed by the value of the node role counter (09 §0.2).

@@ -21,7 +21,7 @@ use super::{
     world::{ROUND_NS, World},
 };
 use crate::consensus::{
-    election::{Code, CommitPosition, Packet},
+    protocol::{Code, CommitPosition, Packet},
     read_index::{Output, ReadMessage, ReadProtocol, Standing, View},
     roster::Sender,
 };

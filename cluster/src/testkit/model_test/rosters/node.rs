@@ -3,10 +3,10 @@
 use super::Flaw;
 use crate::{
     consensus::{
-        election::{ExecutorInput, Packet, RosterInput},
         evidence::Rank,
         identity::Identity,
         members::{Member, Members},
+        protocol::{ExecutorInput, Packet, RosterInput},
         roster::{
             Action, Answer, Change, Incarnation, Membership, Options, Roster, Sender, Standing,
             Stored, View,

@@ -7,7 +7,7 @@ use super::{
     node::{Rosters, member},
 };
 use crate::{
-    consensus::{election::Code, roster::Change, rules::Rules},
+    consensus::{protocol::Code, roster::Change, rules::Rules},
     testkit::model_test::{
         disk::Disk,
         world::{ROUND_NS, World},

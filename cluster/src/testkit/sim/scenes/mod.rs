@@ -97,7 +97,7 @@ use crate::{
     consensus::{
         codecs::{SessionMessageHeader, callers::AnswersRecord, log::NewLeadershipTermEvent},
         diverged::StopDiverged,
-        election::Code,
+        protocol::Code,
         roster::{Change, Roster},
         rules::Rules,
     },

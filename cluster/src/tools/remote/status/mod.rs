@@ -12,7 +12,7 @@ use self::{
 use crate::{
     admin::messages::{Peer, Report},
     command_line::bytes,
-    consensus::{election::Code, output::Gap, versions::Supported},
+    consensus::{output::Gap, protocol::Code, versions::Supported},
     module::{
         MemberRole,
         monitoring::{phase::Phase, problem::Problem},

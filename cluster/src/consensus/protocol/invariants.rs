@@ -124,8 +124,8 @@ impl Common {
 #[cfg(all(test, debug_assertions))]
 mod tests {
     use super::*;
-    use crate::consensus::election::state::Init;
-    use crate::consensus::election::{Recovered, Settings, Ticket, Truncation};
+    use crate::consensus::protocol::state::Init;
+    use crate::consensus::protocol::{Recovered, Settings, Ticket, Truncation};
     use crate::consensus::recorded::Recorded;
     use crate::consensus::term_history::{Change, TermHistory, TermHistoryWritten};
 

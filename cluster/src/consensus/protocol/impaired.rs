@@ -344,8 +344,8 @@ pub(crate) fn written(turn: &mut StepContext<'_>, ticket: Ticket, outcome: &Outc
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::election::Common;
     use crate::consensus::proposed::TermProposed;
+    use crate::consensus::protocol::Common;
     use crate::consensus::recorded::Recorded;
     use crate::consensus::term_history::{Change, TermHistory, TermHistoryWritten};
 

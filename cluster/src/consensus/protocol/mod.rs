@@ -1,5 +1,5 @@
-//! Leader election and the leadership terms that follow it, as a pure state machine (spec 09 §5,
-//! §11, §19.4).
+//! The consensus protocol as a pure state machine: elections, and normal operation in the leadership
+//! terms that follow them (spec 09 §5, §11, §19.4).
 //!
 //! ```text
 //!  messages, ticks ──► step(state, common, facts, input) ──► next state, effects ──► executor
