@@ -37,7 +37,7 @@ class Ledger:
         """Compares the auction's counters with the record. No bid may be waiting for its answer."""
         is_complete = sorted(self.bids) == list(range(1, count + 1))
         expect(is_complete, f"the auction's {count} bids are the {len(self.bids)} answered ones")
-        # This is `digest` in cluster/src/testkit/auction/bid.rs, which covers every byte of every bid.
+        # This is `digest` in cluster/src/demo/auction/bid.rs, which covers every byte of every bid.
         expected = 0
         for number, bid in sorted(self.bids.items()):
             words = [word for (word,) in struct.iter_unpack("<Q", bid + bytes(-len(bid) % 8))]

@@ -3,7 +3,7 @@
 use std::error::Error;
 
 use plotters::{element::DashedPathElement, prelude::*};
-use taranis_cluster::command_line::grouped;
+use taranis_cluster::admin::output::grouped;
 
 use crate::picture::{COLOURS, FONT, SIZE, chart_on, draw_legend, tick_label, ticks};
 

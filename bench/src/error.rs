@@ -4,7 +4,7 @@ use std::io;
 
 use taranis_archive::client::ArchiveError;
 use taranis_cluster::{
-    client::ClusterError, command_line::OutputError, node::NodeError, replay::ReplayError,
+    admin::output::OutputError, client::ClusterError, node::NodeError, replay::ReplayError,
 };
 use taranis_runtime::{pin::CoreRefused, testing::peer::PeerError};
 use taranis_transport::client::{ClientError, Refused};

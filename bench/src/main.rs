@@ -17,7 +17,7 @@ use taranis_bench::{
     BenchError, Channel, CompareOptions, Comparison, ExtraCompareOptions, IDLE_NAMES, Load,
     MESSAGE_MAX, MESSAGE_MIN, Plot, Program, Settings, part, row_names,
 };
-use taranis_cluster::command_line::{CliOutput, ResultFile, number};
+use taranis_cluster::program::{CliOutput, ResultFile, number};
 use taranis_runtime::{pin::Core, signals::Signals, testing::CountingAllocator};
 
 /// The writer for this command's output and error messages.

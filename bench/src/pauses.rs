@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use taranis_cluster::command_line::time;
+use taranis_cluster::admin::output::time;
 use taranis_runtime::{clock::Now, pin, threads::use_real_time_priority};
 
 const INTERVAL: Duration = Duration::from_millis(2);

@@ -4,7 +4,7 @@ use std::{error::Error, fmt::Write as _, iter};
 
 use hdrhistogram::Histogram;
 use plotters::{coord::Shift, prelude::*};
-use taranis_cluster::command_line::time;
+use taranis_cluster::admin::output::time;
 
 /// The number of logarithmic buckets between the lowest and highest latency in a text chart.
 const STEPS: usize = 60;

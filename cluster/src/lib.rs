@@ -76,47 +76,31 @@
 pub mod admin;
 mod archive_ops;
 pub mod backup;
+pub mod cli;
 pub mod client;
-pub mod command_line;
 mod consensus;
+pub mod demo;
+pub mod model_test;
 pub mod module;
 pub mod node;
-pub mod operator;
 #[cfg(feature = "main")]
 pub mod program;
+pub mod replay;
 pub mod service;
+pub mod sim;
 mod storage;
-mod testkit;
-pub mod tools;
+#[cfg(test)]
+mod test_driver;
+pub mod testing;
+
 pub use archive_ops::snapshot;
-pub use consensus::codecs;
-pub use consensus::diverged;
-pub use consensus::evidence;
-pub use consensus::members;
-pub use consensus::output;
-pub use consensus::proposed;
-pub use consensus::protocol;
-pub use consensus::quorum;
-pub use consensus::recorded;
-pub use consensus::rules;
-pub use consensus::term_history;
+pub use consensus::{
+    codecs, diverged, evidence, members, output, proposed, protocol, quorum, recorded, rules,
+    term_history,
+};
 #[cfg(feature = "main")]
 pub use program::Program;
-pub use storage::mark;
-pub use storage::recording_log;
-pub use testkit::auction;
-pub use testkit::demo;
-pub use testkit::echo;
-pub use testkit::local_node;
-pub use testkit::model_test;
-pub use testkit::replay;
-pub use testkit::sim;
-pub use testkit::testing;
-
-/// Connects a client with one call, which starts a media driver if none runs.
-pub mod connection {
-    pub use crate::tools::connection::{ClientDriver, ClusterConnection, client_of};
-}
+pub use storage::{mark, recording_log};
 
 /// The `tracing` target for events that are not errors but that an operator should see, such as a
 /// change of leader, a wait for another member, or a retry. Its events have the level `info`.

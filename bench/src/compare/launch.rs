@@ -6,7 +6,7 @@
 
 use std::{path::Path, process::Command, time::Duration};
 
-use taranis_cluster::admin::{Remote, RemoteContext, parse_endpoint};
+use taranis_cluster::cli::remote::{Remote, RemoteContext, parse_endpoint};
 use taranis_runtime::{pin, signals::Signals, testing::peer::Peer};
 use taranis_transport::driver::encryption::EncryptionSettings;
 

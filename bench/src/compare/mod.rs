@@ -41,7 +41,7 @@ use std::{
 use outcome::Outcome;
 use profile::Profile;
 use session::Session;
-use taranis_cluster::{command_line::ResultFile, node::NodeSettings};
+use taranis_cluster::{node::NodeSettings, program::ResultFile};
 use taranis_runtime::signals::Signals;
 
 use crate::{error::BenchError, part::site, picture};

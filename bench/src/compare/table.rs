@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use taranis_cluster::command_line::{grouped, time};
+use taranis_cluster::admin::output::{grouped, time};
 
 use super::{
     outcome::{Column, Cost, Entry, Outcome, Spread},

@@ -1,6 +1,6 @@
 //! The targets of the scenarios, and whether a run has met them.
 
-use taranis_cluster::command_line::time;
+use taranis_cluster::admin::output::time;
 
 use super::{
     outcome::{Column, Entry, Outcome, Spread},

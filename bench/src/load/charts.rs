@@ -1,6 +1,6 @@
 //! Draws latency against rate, and latency over time.
 
-use taranis_cluster::command_line::grouped;
+use taranis_cluster::admin::output::grouped;
 
 use super::{RateResult, intervals::INTERVAL_NS, step::Verdict};
 use crate::chart::{Chart, Curve};

@@ -9,8 +9,9 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
 use taranis_cluster::{
-    command_line::{CliOutput, grouped, number},
-    tools::client::SessionFlags,
+    admin::output::grouped,
+    cli::client::SessionFlags,
+    program::{CliOutput, number},
 };
 use taranis_runtime::{
     config::Nanos,

@@ -10,7 +10,7 @@ use clap::{
     Args,
     builder::{PathBufValueParser, TypedValueParser as _},
 };
-use taranis_cluster::command_line::{grouped, number};
+use taranis_cluster::{admin::output::grouped, program::number};
 
 use super::{
     interval_log::{self, LoggedRate},

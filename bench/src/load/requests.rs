@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, path::Path};
 
-use taranis_cluster::command_line::{from_hex, grouped};
+use taranis_cluster::{admin::output::grouped, cli::from_hex};
 use taranis_runtime::io::whole_file::{decode, read_at_most};
 
 use crate::error::BenchError;

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use taranis_cluster::command_line::grouped;
+use taranis_cluster::admin::output::grouped;
 
 pub(super) const SECOND_NS: u128 = 1_000_000_000;
 pub(super) const RATES: RangeInclusive<u64> = 1..=100_000_000;

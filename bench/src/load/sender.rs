@@ -3,9 +3,9 @@
 use std::{mem, time::Duration};
 
 use taranis_cluster::{
+    cli::client::{Connection, Reply, poll_replies},
     client::ClusterSession,
-    command_line::CliOutput,
-    tools::client::{Connection, Reply, poll_replies},
+    program::CliOutput,
 };
 use taranis_runtime::{clock::Now, config::Nanos, idle::IdleStrategy};
 

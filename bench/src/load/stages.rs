@@ -12,8 +12,8 @@ use std::{
 };
 
 use taranis_cluster::{
-    admin::parse_endpoint,
-    command_line::{grouped, time},
+    admin::output::{grouped, time},
+    cli::remote::parse_endpoint,
     node::metrics::stages::{StageId, StageTimes},
 };
 

@@ -3,7 +3,7 @@
 
 use std::{collections::VecDeque, fmt, mem, ops::Range};
 
-use taranis_cluster::command_line::{grouped, time};
+use taranis_cluster::admin::output::{grouped, time};
 
 use super::schedule::{SECOND_NS, Schedule};
 

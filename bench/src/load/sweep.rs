@@ -5,7 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_cluster::command_line::{ResultFile, grouped, time};
+use taranis_cluster::{
+    admin::output::{grouped, time},
+    program::ResultFile,
+};
 use taranis_runtime::{
     io::permissions::create_directories,
     pin::{self, Core},

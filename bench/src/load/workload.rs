@@ -1,6 +1,6 @@
 //! What `load` sends, and how it finds the request that a reply belongs to.
 
-use taranis_cluster::{command_line::grouped, tools::client::Reply};
+use taranis_cluster::{admin::output::grouped, cli::client::Reply};
 
 use super::{
     pairing::{Pairing, Surplus},

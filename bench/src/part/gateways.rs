@@ -3,8 +3,8 @@
 
 use taranis::typed::{Context, Data, Service, Typed};
 use taranis_cluster::{
+    cli::echo::Echo,
     client::{ClientEvent, ClusterClient, ClusterContext, Consumer, Cursor, QueryOptions},
-    echo::Echo,
     service::{
         ClientSession, Cluster, ClusteredService, Query, QueryError, Rejection, ServiceError,
         Snapshot, SnapshotReader, SnapshotWriter,

@@ -40,7 +40,9 @@ use command::Command;
 use guarantees::Guarantees;
 use scale::store::Store;
 use site::{Membership, Site};
-use taranis_cluster::{auction::Auction, command_line::write_and_flush, service::ClusteredService};
+use taranis_cluster::{
+    admin::output::write_and_flush, demo::auction::Auction, service::ClusteredService,
+};
 
 use crate::error::BenchError;
 

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use taranis_cluster::demo::ports::{PORTS_NAME, free_ports};
+use taranis_cluster::program::ports::{PORTS_NAME, free_ports};
 use taranis_runtime::testing;
 
 use crate::error::BenchError;

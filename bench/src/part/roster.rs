@@ -9,9 +9,9 @@ use std::{
 };
 
 use taranis_cluster::{
-    admin::{Remote, RemoteContext},
-    node::{Member, Members},
-    operator::{self, Control, MemberChanges, OperatorError, StoppedMember},
+    admin::local::{self, Control, MemberChanges, OperatorError},
+    cli::remote::{Remote, RemoteContext},
+    node::{Member, Members, StoppedMember},
 };
 use taranis_runtime::{
     runner::end_waits_on_time,
@@ -157,8 +157,8 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
-    fn member(&self, id: usize) -> Result<operator::Member, OperatorError> {
-        operator::Member::find(&self.site.named(&id.to_string()).aeron_dir, None)
+    fn member(&self, id: usize) -> Result<local::Member, OperatorError> {
+        local::Member::find(&self.site.named(&id.to_string()).aeron_dir, None)
     }
 
     /// Sends a request through member 1, which stays in every case.
@@ -174,7 +174,7 @@ impl<'a> Cluster<'a> {
         self.apply(&MemberChanges::new().add_learner(self.members[NEW].clone()))?;
         let clock = Stopwatch::new();
         let follows =
-            |it: operator::Member| it.describe().to_text().contains("LEARNER  ACTIVE  CLOSED");
+            |it: local::Member| it.describe().to_text().contains("LEARNER  ACTIVE  CLOSED");
         while !self.member(NEW).is_ok_and(follows) {
             if u128::from(clock.ns()) > TIMEOUT.as_nanos() {
                 let (side, seconds) = ("the learner", TIMEOUT.as_secs());

@@ -4,7 +4,7 @@
 use std::io;
 
 use taranis_cluster::{
-    echo::Echo,
+    cli::echo::Echo,
     node::{NodeBuilder, NodeSettings},
     replay::{RecordedLog, Replay},
     service::ClusteredService,

@@ -7,6 +7,7 @@
 use taranis_runtime::sbe::{self, Decode as _, Group};
 
 use crate::{
+    admin::local::{ACTIVATE, AdminCommand, integrity::Integrity},
     consensus::{
         codecs::{CLUSTER, roster::ChangeVerdict},
         identity::Identity,
@@ -14,7 +15,6 @@ use crate::{
         output::Gap,
     },
     module::monitoring::phase::{Phase, PhaseInputs},
-    operator::{ACTIVATE, AdminCommand, integrity::Integrity},
 };
 
 /// The setting in a [`Report`] that says whether a member syncs its commits.

@@ -1,4 +1,7 @@
-//! Remote administration: the status of a cluster, and admin commands, from any machine.
+//! Administration of a running cluster: its status, and admin commands.
+//!
+//! [`local`] inspects and commands a member on this machine, and [`output`] formats what it finds.
+//! For other machines, each member runs an agent (`member`), which does the same for their `messages`:
 //!
 //! ```text
 //!   Remote ── Query, Command ──► ingress endpoint ──► AdminAgent ──► counters, control toggle,
@@ -8,14 +11,15 @@
 //! ```
 //!
 //! Each member runs an agent that answers for that member alone, so the status needs no leader. The
-//! agent reaches its consensus module by the same means as [`operator`](crate::operator). Start
-//! with [`Remote`], on which the `--endpoints` flag of `taranis cluster` is built.
+//! agent reaches its consensus module by the same means as [`local`]. The other side is
+//! [`Remote`](crate::cli::remote::Remote), on which the `--endpoints` flag of `taranis cluster` is built.
 
+pub mod local;
 mod member;
 pub(crate) mod messages;
+pub mod output;
 mod settings;
 
-pub use crate::tools::remote::{ClusterStatus, Remote, RemoteContext, parse_endpoint};
 pub(crate) use member::{Access, AdminAgent};
 pub(crate) use settings::AdminSettings;
 

@@ -85,7 +85,7 @@ mod tests {
     use taranis_transport::client::{Image, ImageHandlers, Subscription};
 
     use super::*;
-    use crate::testkit::test_driver::{CYCLES_MAX, TestDriver};
+    use crate::test_driver::{CYCLES_MAX, TestDriver};
 
     /// Either of two archives on one control stream could answer, and the wrong one lacks the
     /// node's recordings.

@@ -14,8 +14,11 @@ use taranis_transport::{
 
 use super::{checks::listeners, settings::NodeSettings};
 use crate::{
-    backup::BackupError, command_line::OutputError, module::ModuleError, operator::OperatorError,
-    service::ContainerError, storage::mark::ClusterMarkError,
+    admin::{local::OperatorError, output::OutputError},
+    backup::BackupError,
+    module::ModuleError,
+    service::ContainerError,
+    storage::mark::ClusterMarkError,
 };
 
 /// The reason why a process failed to start or stopped abnormally. The message has one line per

@@ -41,6 +41,7 @@ pub mod secret_ids;
 mod security;
 pub mod settings;
 mod stat;
+pub(crate) mod stopped_member;
 mod supervisor;
 mod wakers;
 
@@ -63,6 +64,7 @@ pub use settings::threading_mode::ThreadingMode;
 pub use settings::variables::{UnusedVariable, unused_variables};
 pub use settings::{NodeSettings, ProcessRole};
 pub use stat::{StatView, show_counters};
+pub use stopped_member::StoppedMember;
 pub use supervisor::{Supervisor, run_member};
 
 pub use crate::archive_ops::login::Credentials;

@@ -8,8 +8,8 @@ use std::{
 };
 
 use crate::{
-    command_line::number,
     node::{Member, Members, NodeError, settings::config_dir::CONFIG_DIR},
+    program::number,
 };
 use taranis_runtime::io::{
     OsSecrets, SecretSource as _,

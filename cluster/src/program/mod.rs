@@ -4,13 +4,20 @@
 //! |---|---|
 //! | `node`, `dev/`, `replay` | The commands |
 //! | `settings`, `member_files` | The flags for settings, and the settings files of a new cluster |
+//! | `flags`, `output`, `result_file` | The conventions for numbers, messages, exit statuses and files of results |
+//! | `local_node`, `ports` | Members as child processes on this machine, and free ports for them |
 //! | `log` | The thread that writes log messages |
 
 pub mod dev;
+mod flags;
+pub mod local_node;
 pub mod log;
 pub mod member_files;
 pub mod node;
+mod output;
+pub mod ports;
 mod replay;
+mod result_file;
 pub mod settings;
 
 use std::{ffi::OsString, path::Path, process::ExitCode};
@@ -24,8 +31,8 @@ use self::{
     node::NodeFlags,
     replay::ReplayFlags,
 };
+pub use self::{flags::number, output::CliOutput, result_file::ResultFile};
 use crate::{
-    command_line::CliOutput,
     node::{NodeBuilder, NodeError, NodeSettings},
     service::{ClusteredService, ServiceError},
 };
@@ -45,7 +52,7 @@ type Loop<'a> = Box<dyn FnMut(NodeBuilder, &NodeSettings) -> Result<HaltReason, 
 /// | `replay` | Runs the service over a recorded log, and prints what it does. |
 ///
 /// ```no_run
-/// # use taranis_cluster::{Program, auction::Auction};
+/// # use taranis_cluster::{Program, demo::auction::Auction};
 /// fn main() -> std::process::ExitCode {
 ///     Program::new(Auction::new).run(std::env::args_os())
 /// }

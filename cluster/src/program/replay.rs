@@ -11,16 +11,15 @@ use clap::Args;
 use taranis_runtime::config::system_environment;
 
 use crate::{
-    command_line::{OutputError, number},
+    admin::output::OutputError,
     node::{NodeError, NodeSettings},
+    program::number,
+    replay::{Event, EventKind, RecordedLog, Replay},
     service::{
         ClusteredService, Output,
         typed::{MessageKind, TypedService},
     },
-    testkit::{
-        replay::{Event, EventKind, RecordedLog, Replay},
-        testing::comparison::describe,
-    },
+    testing::comparison::describe,
 };
 
 /// Run the service over the log of a member or a backup, and print each event with what the service sends.

@@ -16,6 +16,7 @@ pub(crate) mod node_state;
 pub mod recording_log;
 pub(crate) mod roster_file;
 pub(crate) mod space;
+pub(crate) mod temporary;
 pub(crate) mod whole_file;
 
 #[cfg(test)]

@@ -184,11 +184,11 @@ pub mod cluster {
             AdminResponse, BlockingClient, CallerId, ClientEvent, ClusterClient, ClusterContext,
             ClusterError, ClusterSession, Connect, Consumer, Cursor, Egress, Endpoints, Level,
             Queries, QueryAnswer, QueryOptions, Reconnection, State,
+            connection::{ClientDriver, ClusterConnection, client_of},
         },
         codecs::{
             AdminResponseCode, CloseReason, ClusterTimeUnit, EventCode, log::NewLeadershipTermEvent,
         },
-        connection::{ClientDriver, ClusterConnection, client_of},
         members::{BadMembers, Member, Members},
         service::{
             ClientSession, Cluster, ClusteredService, MOCKED_OFFER, NotSent, Output, Query,
@@ -199,7 +199,7 @@ pub mod cluster {
 
     /// Changes to the files of a member that is not running.
     pub mod operator {
-        pub use taranis_cluster::operator::{OperatorError, StoppedMember};
+        pub use taranis_cluster::{admin::local::OperatorError, node::StoppedMember};
     }
 }
 
@@ -263,7 +263,7 @@ pub mod replay {
 /// Messages and exit statuses in the style of the `taranis` command.
 #[cfg(feature = "cli")]
 pub mod command_line {
-    pub use taranis_cluster::command_line::{CliOutput, OutputError};
+    pub use taranis_cluster::{admin::output::OutputError, program::CliOutput};
 }
 
 /// The environment as a source of settings, and the errors of settings.

@@ -33,4 +33,4 @@ mod stat;
 mod users;
 mod watching;
 
-use taranis_cluster::auction::application;
+use taranis_cluster::demo::auction::application;

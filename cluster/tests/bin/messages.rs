@@ -7,7 +7,7 @@ use std::{
     thread,
 };
 
-use taranis_cluster::auction::bid::{Answer, Bid};
+use taranis_cluster::demo::auction::bid::{Answer, Bid};
 use taranis_runtime::{
     signals::{end_with_this_thread, terminate},
     testing::{FreshDir, free_ports, skip::left_out},

@@ -4,9 +4,9 @@
 use std::{collections::BTreeMap, env, error::Error, path::Path, thread};
 
 use taranis_cluster::{
+    admin::local::{AdminCommand, Member, OperatorError},
     client::{BlockingClient, ClusterClient, ClusterContext},
     node::{Flag, Invoked, NodeBuilder, NodeError, NodeSettings, Process},
-    operator::{AdminCommand, Member, OperatorError},
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
 };
 use taranis_runtime::{invoker::CycleStatus, signals, testing::FreshDir};

@@ -7,9 +7,9 @@ use std::{
 };
 
 use taranis_cluster::{
+    admin::local::ErrorLogs,
     codecs::log::NewLeadershipTermEvent,
     node::{Flag, NodeBuilder, NodeSettings, Running},
-    operator::ErrorLogs,
     replay::RecordedLog,
     service::{ClientSession, Cluster, ClusteredService, Role, ServiceError, Snapshot},
 };

@@ -14,9 +14,9 @@ use std::{
 
 use hdrhistogram::Histogram;
 use taranis_cluster::{
+    admin::local::{AdminCommand, Control, Member},
     client::{ClusterContext, ClusterSession, Egress},
     node::{NodeBuilder, NodeSettings},
-    operator::{AdminCommand, Control, Member},
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot},
 };
 use taranis_runtime::{clock::Now, testing::FreshDir};

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use taranis_cluster::{local_node::LocalNode, module::monitoring::statistics::IMPAIRED};
+use taranis_cluster::{module::monitoring::statistics::IMPAIRED, program::local_node::LocalNode};
 use taranis_runtime::{
     mem::counters::CountersReader, signals::end_with_this_thread, testing::FreshDir,
 };

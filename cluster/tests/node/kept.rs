@@ -4,7 +4,7 @@
 use std::{env, fs, path::Path, process::Command};
 
 use taranis_cluster::{
-    auction,
+    demo::auction,
     node::{NodeSettings, run_member},
     recording_log::layout,
 };

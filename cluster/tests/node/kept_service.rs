@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use taranis_cluster::{
-    auction::Auction,
+    demo::auction::Auction,
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
 };
 

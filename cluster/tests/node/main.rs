@@ -70,4 +70,4 @@ mod with_machines_of_their_own;
 mod with_several_services;
 mod with_stopped_services;
 
-use taranis_cluster::auction::{self, bid};
+use taranis_cluster::demo::auction::{self, bid};

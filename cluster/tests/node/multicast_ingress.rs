@@ -7,8 +7,8 @@ use std::{
 };
 
 use taranis_cluster::{
+    admin::local::{Control, Member},
     client::ClusterContext,
-    operator::{Control, Member},
 };
 use taranis_runtime::testing::{peer::Peer, skip::left_out};
 use taranis_transport::counters::type_id;

@@ -8,8 +8,8 @@ use std::{
 };
 
 use taranis_cluster::{
+    admin::local::{AdminCommand, ErrorLogs, Member},
     node::{NodeBuilder, NodeError, Supervisor},
-    operator::{AdminCommand, ErrorLogs, Member},
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
 };
 use taranis_runtime::{

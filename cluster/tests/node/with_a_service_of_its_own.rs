@@ -3,7 +3,7 @@
 use std::{env, process::Child};
 
 use taranis_cluster::{
-    auction::Auction,
+    demo::auction::Auction,
     node::{NodeBuilder, NodeSettings},
 };
 

@@ -7,9 +7,9 @@ use std::{
 };
 
 use taranis_cluster::{
+    admin::local::Member,
     client::ClientEvent,
     node::{AgentThread, Flag, Invoked, NodeBuilder, NodeSettings},
-    operator::Member,
 };
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},

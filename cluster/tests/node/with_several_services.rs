@@ -3,8 +3,8 @@
 use std::{env, fs, process::Child, time::Duration};
 
 use taranis_cluster::{
+    admin::local::recording_log,
     node::{Flag, NodeBuilder, NodeError, NodeSettings},
-    operator::recording_log,
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
 };
 

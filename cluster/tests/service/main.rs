@@ -14,4 +14,4 @@ mod with_a_java_consensus_module;
 mod with_a_scripted_module_of_ours;
 mod with_several_services_on_a_java_module;
 
-use taranis_cluster::auction;
+use taranis_cluster::demo::auction;

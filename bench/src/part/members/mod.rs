@@ -6,9 +6,9 @@ pub(super) mod timing;
 use std::{io, slice, thread, time::Duration};
 
 use taranis_cluster::{
+    admin::output::write_and_flush,
+    cli::echo::Echo,
     client::{ClusterContext, ClusterSession, Connect, Egress},
-    command_line::write_and_flush,
-    echo::Echo,
     node::Invoked,
 };
 use taranis_runtime::{clock::Now, config::Nanos, mem::Word64};

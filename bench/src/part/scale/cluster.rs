@@ -2,7 +2,7 @@
 
 use std::{array, panic, thread, time::Duration};
 
-use taranis_cluster::operator::{AdminCommand, Control};
+use taranis_cluster::admin::local::{AdminCommand, Control};
 
 use super::nodes::{COUNT, Nodes, Program};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{env, fs, path::Path, process::Command, time::Duration};
 
-use taranis_cluster::operator::Member;
+use taranis_cluster::admin::local::Member;
 use taranis_runtime::{
     clock::cpu_ns_of,
     mem::{RegionMapper, counters::CountersReader},

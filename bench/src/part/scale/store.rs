@@ -3,7 +3,7 @@
 use std::{iter, sync::Arc};
 
 use taranis_cluster::{
-    echo::Echo,
+    cli::echo::Echo,
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
 };
 

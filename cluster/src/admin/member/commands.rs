@@ -7,11 +7,11 @@ use crate::{
     NOTICE,
     admin::{
         MS,
+        local::{
+            Member, OperatorError, PendingActivation, PendingOrder, PendingTransfer,
+            integrity::NO_CHECKSUMS,
+        },
         messages::{Action, Command, Outcome, Verdict},
-    },
-    operator::{
-        Member, OperatorError, PendingActivation, PendingOrder, PendingTransfer,
-        integrity::NO_CHECKSUMS,
     },
 };
 

@@ -10,11 +10,11 @@ use super::{
 use crate::{
     admin::{
         MS,
+        local::{Control, Member, Members, Streams},
         messages::{Peer, Report},
     },
     consensus::codecs::service::{ClusterMembersExtendedResponse, MemberEntry},
     module::{MemberRole, ModuleContext},
-    operator::{Control, Member, Members, Streams},
     storage::space::DiskSpace,
 };
 

@@ -11,12 +11,11 @@ use taranis_transport::{
 };
 
 use crate::{
-    admin::MS,
+    admin::{MS, local::Control},
     consensus::codecs::{
         roster::{ChangeAnswer, ChangeRequest, ChangeVerdict},
         service::{ClusterMembersExtendedResponse, ClusterMembersQuery},
     },
-    operator::Control,
 };
 
 /// The minimum interval between queries.

@@ -8,7 +8,7 @@ use super::{Connect, SESSION_LIMIT};
 use crate::{
     client::{context::ClusterContext, error::ClusterError, session::ClusterSession},
     consensus::codecs::{EventCode, IngressMessage, egress::SessionEvent},
-    testkit::test_driver::{CYCLES_MAX, TestDriver},
+    test_driver::{CYCLES_MAX, TestDriver},
 };
 
 const IPC: &str = "aeron:ipc?term-length=64k";

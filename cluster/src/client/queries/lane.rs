@@ -222,7 +222,7 @@ mod tests {
         let mut lane = window();
         for id in 1..=5 {
             lane.take_answered(id).unwrap();
-            assert_eq!(repeated(&mut lane, id * 100), []);
+            assert_eq!(repeated(&mut lane, id * 100), [0; 0]);
         }
     }
 

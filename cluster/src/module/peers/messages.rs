@@ -214,7 +214,7 @@ pub(super) fn from_member(
     message: &ConsensusMessage<'_>,
     stamp: Option<RosterVersion>,
 ) -> Option<FromMember> {
-    use election as e;
+    use protocol as e;
     let mut catchup_endpoint = None;
     let packet = match message {
         ConsensusMessage::CanvassPosition(m) => Packet::CanvassPosition(e::CanvassPosition {

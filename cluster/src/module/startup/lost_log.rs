@@ -241,7 +241,7 @@ mod tests {
         LogReset::begin(&mut files, 0);
         LogReset::forget(&mut files);
         assert_eq!(files.missing.kept_log().unwrap().entries.len(), 2);
-        assert_eq!(files.log.recordings_before(i64::MAX), []);
+        assert_eq!(files.log.recordings_before(i64::MAX), [0; 0]);
         assert_eq!(files.log.snapshots(1), []);
     }
 }

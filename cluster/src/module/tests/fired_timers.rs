@@ -8,7 +8,7 @@ use taranis_transport::client::{ExclusivePublication, ImageHandlers, Publication
 use super::world::World;
 use crate::{
     consensus::codecs::service::{ScheduleTimer, ServiceAck},
-    testkit::test_driver::CYCLES_MAX,
+    test_driver::CYCLES_MAX,
 };
 
 const TIMER: ScheduleTimer = ScheduleTimer {

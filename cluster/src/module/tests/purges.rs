@@ -38,7 +38,7 @@ impl Purger {
             _directory: directory,
         };
         purger.take_snapshot(1);
-        assert_eq!(purger.run(), []);
+        assert_eq!(purger.run(), [0; 0]);
         assert_eq!(purger.world.archive.start_position, SEGMENT);
         assert!(purger.world.archive.purge.is_some());
         purger
@@ -87,7 +87,7 @@ impl Purger {
 fn a_purge_is_reported_although_an_election_ends_during_it() {
     let mut purger = Purger::with_purge_in_flight("purge-election");
     purger.begin();
-    assert_eq!(purger.run(), []);
+    assert_eq!(purger.run(), [0; 0]);
     purger.world.archive.finish_purge(Ok(1));
     assert_eq!(purger.run(), [SEGMENT]);
     assert!(!purger.retention.is_busy());
@@ -97,7 +97,7 @@ fn a_purge_is_reported_although_an_election_ends_during_it() {
 fn a_snapshot_during_a_purge_starts_the_next_purge_after_it() {
     let mut purger = Purger::with_purge_in_flight("purge-snapshot");
     purger.take_snapshot(3);
-    assert_eq!(purger.run(), []);
+    assert_eq!(purger.run(), [0; 0]);
     assert_eq!(purger.world.archive.start_position, SEGMENT);
     purger.world.archive.finish_purge(Ok(1));
     assert_eq!(purger.run(), [SEGMENT]);

@@ -11,7 +11,7 @@ use crate::{
         sessions::{SessionSettings, Sessions},
         tasks::{Prepare, Replay, Task, TruncateLog},
     },
-    testkit::test_driver::CYCLES_MAX,
+    test_driver::CYCLES_MAX,
 };
 
 const END: i64 = 1_024;
@@ -166,7 +166,7 @@ fn truncation_waits_until_services_have_read_the_replay() {
     let mut left = leave_half_read(&mut world);
     let mut truncate = Task::Truncate(TruncateLog::new(READ));
     world.many_turns(&mut truncate);
-    assert_eq!(world.archive.cuts, []);
+    assert_eq!(world.archive.cuts, [0; 0]);
     left.image.poll(1, |_| {});
     assert_eq!(world.finish(&mut truncate), Outcome::Done);
     assert_eq!(world.archive.cuts, [READ]);
@@ -181,7 +181,7 @@ fn truncation_waits_until_services_have_subscribed_to_the_announced_replay() {
     give_up(&mut world, &mut announced.task);
     let mut truncate = Task::Truncate(TruncateLog::new(READ));
     world.many_turns(&mut truncate);
-    assert_eq!(world.archive.cuts, []);
+    assert_eq!(world.archive.cuts, [0; 0]);
     let _there = find(&mut world, &announced);
     assert_eq!(world.finish(&mut truncate), Outcome::Done);
 }

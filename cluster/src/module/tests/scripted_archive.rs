@@ -17,7 +17,7 @@ use taranis_transport::{
     log::Action,
 };
 
-use crate::testkit::test_driver::{CYCLES_MAX, TestDriver};
+use crate::test_driver::{CYCLES_MAX, TestDriver};
 
 const CONTROL: &str = "aeron:ipc?term-length=64k";
 const SESSION: i64 = 77;

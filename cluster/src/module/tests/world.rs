@@ -25,7 +25,7 @@ use crate::{
         tasks::{Progress, Task, TaskNeeds},
     },
     service::joined_log,
-    testkit::test_driver::{CYCLES_MAX, TestDriver},
+    test_driver::{CYCLES_MAX, TestDriver},
 };
 
 const MEMBERS: &str = "0,a:1,a:2,a:3,a:4,a:5|1,b:1,b:2,b:3,b:4,b:5|2,c:1,c:2,c:3,c:4,c:5";

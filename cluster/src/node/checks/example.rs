@@ -1,8 +1,8 @@
 //! Keeps the example auction, which is the default service, off another service's log.
 
 use crate::{
+    admin::local::files::mark_at,
     node::{NodeError, NodeSettings},
-    operator::files::mark_at,
     service::mark_name,
     storage::mark::is_of_own_service,
 };

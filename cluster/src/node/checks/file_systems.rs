@@ -21,7 +21,7 @@ use super::{
     space::SpaceNeeds,
 };
 use crate::{
-    command_line::bytes,
+    admin::output::bytes,
     node::{
         NodeError, NodeSettings,
         directories::{Role, unusable},

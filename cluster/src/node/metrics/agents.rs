@@ -20,7 +20,7 @@ use taranis_runtime::{
 };
 use taranis_transport::tools::prometheus::{Metrics, Value};
 
-use crate::{NOTICE, command_line::time};
+use crate::{NOTICE, admin::output::time};
 
 const ROW: usize = 128;
 /// The number of rows. Further agents are measured only for their schedulers.

@@ -11,7 +11,7 @@ use taranis_transport::{
     },
 };
 
-use crate::operator::integrity::sampled;
+use crate::admin::local::integrity::sampled;
 
 /// A metric's name, its help text, its counter, and the conversion of that counter's value.
 type Row = (

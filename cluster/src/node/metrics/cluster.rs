@@ -10,6 +10,7 @@ use taranis_transport::{
 };
 
 use crate::{
+    admin::local::phase_of,
     consensus::protocol::{Code, Role},
     module::{
         MemberRole,
@@ -25,7 +26,6 @@ use crate::{
             },
         },
     },
-    operator::phase_of,
 };
 
 /// The name of the stages' histograms.
@@ -150,7 +150,7 @@ impl MemberMetrics<'_> {
         }
         let own = OWN.map(|(name, help, of, convert)| (name, help, self.value(of).map(convert)));
         let heartbeat = self.counters(HEARTBEAT).next();
-        let member_id = heartbeat.map(|(key, _)| key.member_id.into());
+        let member_id = heartbeat.map(|(key, _)| i64::from(key.member_id));
         for (name, help, value) in own.into_iter().chain(self.derived()).chain(self.roles()) {
             if let Some(value) = value {
                 add(name, help, member_id, value);
@@ -250,7 +250,8 @@ impl MemberMetrics<'_> {
     fn roles(&self) -> [(&'static str, &'static str, Option<Value>); 3] {
         let roles =
             || (self.counters(MEMBER_ROLE)).map(|(key, it)| (key, MemberRole::from_code(it)));
-        let (own, voters) = match roles().find(|(key, _)| key.parameter == key.member_id.into()) {
+        let (own, voters) = match roles().find(|(key, _)| key.parameter == i64::from(key.member_id))
+        {
             Some((_, own)) => (
                 own,
                 roles()

@@ -4,11 +4,11 @@ use taranis_transport::tools::sample::{Life, Reading, Sample};
 
 use super::{Component, cluster::is_statistic};
 use crate::{
+    admin::local::{Condition, cluster_of, own_role},
     module::{
         MemberRole,
         monitoring::statistics::{HEARTBEAT, IMPAIRED, Key, MEMBER_ROLE},
     },
-    operator::{Condition, cluster_of, own_role},
 };
 
 /// Returns why the process should be restarted, if it should. The state of a member does not

@@ -7,7 +7,7 @@ use taranis_transport::tools::sample::Sample;
 
 use super::cluster::{COUNT_MAX, STAGE_METRIC, is_statistic};
 use crate::{
-    command_line::time,
+    admin::output::time,
     module::monitoring::{
         stages::{STAGE_BOUNDS_NS, STAGES, VALUES_PER_STAGE},
         statistics::{Key, STAGE_VALUE},

@@ -12,13 +12,6 @@ use std::{
     time::Duration,
 };
 
-use crate::{
-    command_line::number,
-    node::{Members, NodeError, NodeSettings},
-    operator::StoppedMember,
-    testkit::demo::ports::{PORTS_NAME, free_ports},
-    tools::temporary::temporary_directory,
-};
 use clap::Args;
 use taranis_runtime::{mem::space::free_bytes, signals::Signals};
 use tempfile::TempDir;
@@ -27,6 +20,14 @@ use self::process::NodeProcess;
 use super::{
     CLI,
     member_files::{self, Host, NewFile, PORTS_PER_MEMBER, quoted, system},
+};
+use crate::{
+    node::{Members, NodeError, NodeSettings, StoppedMember},
+    program::{
+        number,
+        ports::{PORTS_NAME, free_ports},
+    },
+    storage::temporary::temporary_directory,
 };
 use taranis_transport::security::Secret;
 

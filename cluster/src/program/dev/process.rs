@@ -6,18 +6,18 @@ use std::{
     process::{Command, ExitStatus},
 };
 
-use crate::{
-    module::monitoring::problem::{Area, Problem},
-    node::NodeError,
-    operator::Condition,
-    testkit::local_node::LocalNode,
-};
 use taranis_runtime::{clock::Now, mem::RegionMapper};
 use taranis_transport::tools::{sample::Sample, stat::Stat};
 
-use crate::program::{
-    CLI,
-    member_files::{self, quoted, system},
+use crate::{
+    admin::local::Condition,
+    module::monitoring::problem::{Area, Problem},
+    node::NodeError,
+    program::{
+        CLI,
+        local_node::LocalNode,
+        member_files::{self, quoted, system},
+    },
 };
 
 /// The settings that suit three nodes on one machine: small buffers, and a quick failover.

@@ -304,7 +304,7 @@ mod tests {
     use taranis_runtime::testing::FreshDir;
 
     use super::*;
-    use crate::testkit::test_driver::{CYCLES_MAX, TestDriver};
+    use crate::test_driver::{CYCLES_MAX, TestDriver};
 
     #[test]
     fn an_entry_does_not_change_under_a_callback_for_which_the_driver_has_stopped_waiting() {

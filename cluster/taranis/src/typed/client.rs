@@ -3,8 +3,10 @@
 use std::marker::PhantomData;
 
 use taranis_cluster::{
-    client::typed::{declare_version, non_blocking, request_guarded},
-    connection::client_of,
+    client::{
+        connection::client_of,
+        typed::{declare_version, non_blocking, request_guarded},
+    },
     service::typed::Exchange,
 };
 

@@ -4,8 +4,10 @@ use std::{collections::VecDeque, io, os::fd::BorrowedFd, time::Duration};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use taranis_cluster::{
-    client::typed::{client_of_consumer, declare_version},
-    connection::{ClientDriver, client_of},
+    client::{
+        connection::{ClientDriver, client_of},
+        typed::{client_of_consumer, declare_version},
+    },
     service::typed::{Exchange, is_for_other_types},
 };
 

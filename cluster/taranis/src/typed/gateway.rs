@@ -5,9 +5,9 @@ use std::{collections::VecDeque, io, os::fd::BorrowedFd, path::PathBuf, time::Du
 use taranis_cluster::{
     client::{
         ShutdownHold,
+        connection::{ClientDriver, client_of},
         typed::{cluster_of, declare_version, renew_if_forgotten, take_replies},
     },
-    connection::{ClientDriver, client_of},
     service::typed::{Exchange, is_for_other_types},
 };
 

@@ -11,7 +11,7 @@ use taranis::{
     },
     node::{NodeSettings, run_member},
 };
-use taranis_cluster::local_node::LocalNode;
+use taranis_cluster::program::local_node::LocalNode;
 use taranis_runtime::testing::{TIMEOUT, wait_for};
 
 use crate::{programs::Fixture, reconnecting::start_driver};

@@ -15,7 +15,7 @@ mod hosts;
 use std::{env, fs, path::PathBuf, process::ExitCode};
 
 use taranis::node::{NodeBuilder, NodeSettings};
-use taranis_cluster::{local_node::LocalNode, module::monitoring::statistics::IMPAIRED};
+use taranis_cluster::{module::monitoring::statistics::IMPAIRED, program::local_node::LocalNode};
 use taranis_runtime::testing::{FreshDir, TIMEOUT, until};
 use taranis_transport::counters::type_id;
 

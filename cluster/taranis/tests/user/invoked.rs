@@ -18,7 +18,7 @@ use taranis::{
     },
     typed::{Context, Data, Gateway, Service, Typed, decode, encode},
 };
-use taranis_cluster::operator::{AdminCommand, Control, Member};
+use taranis_cluster::admin::local::{AdminCommand, Control, Member};
 use taranis_runtime::testing::{TIMEOUT, until};
 
 use crate::programs::Fixture;

@@ -13,7 +13,7 @@ use taranis::{
     cluster::{ClientSession, Cluster, ClusteredService, Rejection, ServiceError, Snapshot},
     typed::{Context, Data, Service, Typed, encode},
 };
-use taranis_cluster::operator::{AdminCommand, Member};
+use taranis_cluster::admin::local::{AdminCommand, Member};
 use taranis_runtime::testing::{TIMEOUT, until, wait_for};
 
 use crate::{

@@ -8,7 +8,7 @@ use taranis::{
     node::{Invoked, NodeBuilder},
     typed::{ClientState, Consumer, Context, Data, Gateway, Service, Typed},
 };
-use taranis_cluster::operator::{AdminCommand, Member};
+use taranis_cluster::admin::local::{AdminCommand, Member};
 use taranis_runtime::testing::TIMEOUT;
 
 use crate::{

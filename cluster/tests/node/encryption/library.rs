@@ -1,7 +1,7 @@
 //! Tests of encrypted members that a program starts through the library.
 
 use taranis_cluster::{
-    auction::Auction,
+    demo::auction::Auction,
     node::{Flag, NodeBuilder, NodeSettings},
 };
 use taranis_runtime::signals::end_with_this_thread;

@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::Value;
 use taranis_cluster::{
-    auction::Auction,
+    demo::auction::Auction,
     node::{NodeBuilder, NodeSettings},
 };
 use taranis_runtime::{

@@ -4,8 +4,8 @@
 use std::{env, fs, os::unix::fs::symlink, process::Command};
 
 use taranis_cluster::{
-    auction::Auction,
     client::{ClientEvent, ClusterClient},
+    demo::auction::Auction,
     replay::{Event, EventKind, RecordedLog, Replay},
     service::ClusteredService as _,
 };

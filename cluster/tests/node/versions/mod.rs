@@ -6,7 +6,7 @@ mod offline;
 use std::{env, fs, iter, ops::RangeInclusive, path::PathBuf, process::Command};
 
 use taranis_cluster::{
-    auction::Auction,
+    demo::auction::Auction,
     node::{NodeSettings, run_member},
     service::{
         ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError, Snapshot,

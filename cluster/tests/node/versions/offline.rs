@@ -10,7 +10,7 @@ use std::{
 
 use serde_json::Value;
 use taranis_cluster::{
-    auction::{Auction, bid::Answer},
+    demo::auction::{Auction, bid::Answer},
     replay::{Comparison, EventKind, Output, RecordedLog, Replay, ReplayError, compare},
     service::{ClusteredService as _, ContainerError},
     testing::ServiceTest,

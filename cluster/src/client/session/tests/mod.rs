@@ -24,7 +24,7 @@ use crate::{
         ingress::SessionKeepAlive,
         transfer::{HandingOver, Invitation},
     },
-    testkit::test_driver::{CYCLES_MAX, TestDriver},
+    test_driver::{CYCLES_MAX, TestDriver},
 };
 
 const IPC: &str = "aeron:ipc?term-length=64k";

@@ -35,7 +35,7 @@ fn only_the_snapshot_acks_of_aerons_services_name_recordings() {
         acks.queue(ack(0, 2, 96, 5)).unwrap();
         acks.queue(ack(0, 3, 192, NO_RELEVANT_ID)).unwrap();
         assert_eq!(acks.take_recordings_of_aerons(), expected);
-        assert_eq!(acks.take_recordings_of_aerons(), []);
+        assert_eq!(acks.take_recordings_of_aerons(), [0; 0]);
     }
 }
 

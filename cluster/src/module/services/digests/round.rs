@@ -156,8 +156,8 @@ impl Round {
         let (_, own) = self.values(kind).find(|(id, _)| *id == member_id)?;
         let is_other_voter = |(id, _): &(i32, i64)| *id != member_id && voters.contains(id);
         let mut others = self.values(kind).filter(is_other_voter);
-        let is_of_state =
-            kind == DigestKind::State && self.key.0 / DIGEST_VERSION_FACTOR != STREAM_ONLY.into();
+        let is_of_state = kind == DigestKind::State
+            && self.key.0 / DIGEST_VERSION_FACTOR != i32::from(STREAM_ONLY);
         match self.tally(kind, voters) {
             Tally::Open => None,
             Tally::Majority(agreed) if agreed == own => {

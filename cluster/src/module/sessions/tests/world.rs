@@ -18,7 +18,7 @@ use crate::{
     module::sessions::{
         Ingress, LogPublisher, SessionRole, SessionSettings, Sessions, TermBeginning, Time,
     },
-    testkit::test_driver::{CYCLES_MAX, TestDriver},
+    test_driver::{CYCLES_MAX, TestDriver},
 };
 
 pub(super) const TERM: i64 = 5;

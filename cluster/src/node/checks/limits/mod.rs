@@ -14,7 +14,7 @@ use super::{
     own_node::OwnNode,
     space::SpaceNeeds,
 };
-use crate::{command_line::bytes, node::settings::cores::thread_layout};
+use crate::{admin::output::bytes, node::settings::cores::thread_layout};
 
 /// The heap of an idle node, with some reserve.
 const HEAP: u64 = 64 << 20;

@@ -251,7 +251,7 @@ fn an_older_consumer_is_compared_with_the_events_that_it_reads() {
         check();
     }
     // The record has the old types, which this build lacks.
-    let snapshot = taranis_cluster::operator::AdminCommand::Snapshot;
+    let snapshot = taranis_cluster::admin::local::AdminCommand::Snapshot;
     member(&place).order(snapshot, TIMEOUT).unwrap();
     drop(client);
     node.stop().unwrap();

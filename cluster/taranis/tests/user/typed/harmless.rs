@@ -14,8 +14,8 @@ use taranis::{
     cluster::Rejection,
     typed::{Context, Data, Service, TestClient, Typed, encode, service_test},
 };
-use taranis_cluster::admin::{Remote, RemoteContext};
-use taranis_cluster::operator::{AdminCommand, Member};
+use taranis_cluster::admin::local::{AdminCommand, Member};
+use taranis_cluster::cli::remote::{Remote, RemoteContext};
 use taranis_runtime::{
     signals::Signals,
     testing::{TIMEOUT, until, wait_for},

@@ -10,7 +10,7 @@ use taranis::{
     replay::{Comparison, RecordedLog},
     typed::{Client, Consumer, Context, Data, Gateway, Service, Typed, encode},
 };
-use taranis_cluster::operator::{AdminCommand, Condition, Member};
+use taranis_cluster::admin::local::{AdminCommand, Condition, Member};
 use taranis_runtime::{
     mem::RegionMapper,
     testing::{TIMEOUT, until, wait_for},

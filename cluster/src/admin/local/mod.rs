@@ -1,0 +1,330 @@
+//! Administration of a member on this machine. Admin commands are given by setting the leader's control
+//! toggle counter, as Aeron's `ClusterTool` does (08 §7.2).
+//!
+//! [`Member::find`] inspects a node through its driver's counters, so it needs neither an Aeron
+//! client nor the node's files. [`Member::order`] gives the leader an admin command and waits for
+//! the result. [`recording_log`], [`recovery_plan`] and [`ErrorLogs`] read a node's files, and
+//! [`StoppedNode`] modifies the files of a stopped node. [`MemberChanges`] changes the members of a
+//! running cluster, and [`StoppedMember`](crate::node::StoppedMember) writes the roster of a stopped one.
+//! The `taranis cluster` command is built on this module.
+
+mod activation;
+mod backup;
+mod changes;
+mod condition;
+mod counters;
+pub(crate) mod error;
+mod error_logs;
+pub(crate) mod files;
+pub(crate) mod integrity;
+mod local_change;
+mod members;
+mod node_orders;
+mod outcome;
+mod pending;
+pub mod plan;
+mod progress;
+pub(crate) mod stopped;
+mod transfer;
+
+use std::{path::Path, thread, time::Duration};
+
+use taranis_runtime::{clock::Now, mem::counters::CountersReader};
+use taranis_transport::counters::type_id;
+
+use crate::{
+    admin::output::Progress,
+    admin::output::{Cell, Table},
+    consensus::protocol::Code,
+    module::MemberRole,
+};
+pub(crate) use activation::{ACTIVATE, PendingActivation};
+pub use backup::Backup;
+pub use changes::MemberChanges;
+pub(crate) use changes::PendingChange;
+pub use condition::Condition;
+pub(crate) use condition::phase_of;
+pub(crate) use counters::{
+    ELECTED, LEADER, LEARNER, View, cluster_of, driver_counters, own_role, role_name,
+};
+pub use error::OperatorError;
+pub use error_logs::{ErrorLogs, is_warning};
+pub use files::recording_log;
+pub use members::{Control, Members};
+pub(crate) use pending::{PendingOrder, PendingTransfer};
+pub use plan::recovery_plan;
+use progress::MemberCounters;
+pub(crate) use progress::{Streams, ago, progress_of, size};
+pub use stopped::StoppedNode;
+
+/// The interval between polls while waiting for a result.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Values of the control toggle, and state codes of a consensus module (08 §6.1).
+const NEUTRAL: i64 = 1;
+const ACTIVE: i64 = 1;
+const SUSPENDED: i64 = 2;
+const CLOSED: i64 = 6;
+const SUSPEND_TOGGLE: i64 = 2;
+
+/// An admin command for the whole cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AdminCommand {
+    /// Take a snapshot.
+    Snapshot,
+    /// Stop accepting messages from clients.
+    Suspend,
+    /// Resume a suspended cluster.
+    Resume,
+    /// Take a snapshot, and then stop all nodes.
+    Shutdown,
+    /// Stop all nodes without taking a snapshot.
+    Abort,
+    /// Take a snapshot on standby nodes only.
+    StandbySnapshot,
+}
+
+impl AdminCommand {
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Snapshot,
+        Self::Suspend,
+        Self::Resume,
+        Self::Shutdown,
+        Self::Abort,
+        Self::StandbySnapshot,
+    ];
+
+    pub(crate) const fn toggle(self) -> i64 {
+        match self {
+            Self::Suspend => SUSPEND_TOGGLE,
+            Self::Resume => 3,
+            Self::Snapshot => 4,
+            Self::Shutdown => 5,
+            Self::Abort => 6,
+            Self::StandbySnapshot => 7,
+        }
+    }
+
+    /// Returns Aeron's name for the command.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Suspend => "SUSPEND",
+            Self::Resume => "RESUME",
+            Self::Snapshot => "SNAPSHOT",
+            Self::Shutdown => "SHUTDOWN",
+            Self::Abort => "ABORT",
+            Self::StandbySnapshot => "STANDBY_SNAPSHOT",
+        }
+    }
+
+    const fn needs(self) -> i64 {
+        match self {
+            Self::Resume => SUSPENDED,
+            Self::Snapshot
+            | Self::Suspend
+            | Self::Shutdown
+            | Self::Abort
+            | Self::StandbySnapshot => ACTIVE,
+        }
+    }
+}
+
+/// A handle for inspecting and controlling a cluster member through its driver's counters.
+#[derive(Debug)]
+pub struct Member {
+    view: View,
+}
+
+impl Member {
+    /// Finds the consensus module on the driver in `aeron_dir`. If there are several, `cluster_id`
+    /// selects one.
+    ///
+    /// # Errors
+    /// [`OperatorError::NoDriver`] if no driver runs there, and [`OperatorError::NoMember`] if the
+    /// driver has no such consensus module.
+    pub fn find(aeron_dir: &Path, cluster_id: Option<i32>) -> Result<Self, OperatorError> {
+        let view = View::open(type_id::CONSENSUS_MODULE_STATE, aeron_dir, cluster_id)?;
+        Ok(Self { view })
+    }
+
+    /// Finds the consensus module among the counters that an Aeron client has mapped.
+    pub(crate) fn among(counters: &CountersReader, cluster_id: i32) -> Option<Self> {
+        let view = View::of_member_among(counters, cluster_id)?;
+        Some(Self { view })
+    }
+
+    pub(crate) fn archive(&self) -> Option<integrity::ArchiveCounters<'_>> {
+        self.view.archive()
+    }
+
+    pub(crate) fn snapshots(&self) -> i64 {
+        self.view.snapshots()
+    }
+
+    /// Returns the role that a member has in this member's roster.
+    pub(crate) fn role_of(&self, member_id: i32) -> Option<MemberRole> {
+        MemberRole::from_code(self.view.role_counter(member_id)?.get())
+    }
+
+    pub(crate) fn member_counters(&self, streams: Streams) -> MemberCounters {
+        self.view.member_counters(streams)
+    }
+
+    pub(crate) fn not_checked(&self) -> String {
+        self.view.not_checked()
+    }
+
+    /// Returns whether the member is the leader and its election has completed.
+    pub fn leads(&self) -> bool {
+        self.view.leads()
+    }
+
+    /// Returns the current state of the member and of its services, including services in other
+    /// processes.
+    pub fn describe(&self) -> Table {
+        let view = &self.view;
+        let mut table = Table::new(&[
+            "role",
+            "state",
+            "election",
+            "leadership_term_id",
+            "commit_position",
+            "snapshots",
+            "errors",
+            "services",
+        ]);
+        let text = |text: &str| Cell::Text(text.to_owned());
+        let election = election_of(view.election());
+        table.add(vec![
+            text(view.role_name()),
+            text(state_name(view.state())),
+            text(election.map_or("unknown", Code::name)),
+            Cell::Number(view.term()),
+            Cell::Number(view.commit_position()),
+            Cell::Number(view.snapshots()),
+            Cell::Number(view.errors()),
+            Cell::Rows(view.services()),
+        ]);
+        table
+    }
+
+    /// Sends an admin command to this member, which must be the leader, and waits up to `timeout`
+    /// for it to complete. Returns a description of the result.
+    ///
+    /// # Errors
+    /// [`OperatorError`] if the command is rejected, fails or times out.
+    pub fn order(&self, order: AdminCommand, timeout: Duration) -> Result<String, OperatorError> {
+        self.order_showing(order, timeout, None)
+    }
+
+    /// Like [`Self::order`], but shows the command's progress on standard error.
+    ///
+    /// # Errors
+    /// As [`Self::order`].
+    pub fn order_with_progress(
+        &self,
+        order: AdminCommand,
+        timeout: Duration,
+    ) -> Result<String, OperatorError> {
+        self.order_showing(order, timeout, Some(Progress::start()))
+    }
+
+    /// Activates a version of the services' logic through this member, which must be the leader.
+    /// Returns a description of the result once the activation is committed. It is safe to repeat.
+    ///
+    /// # Errors
+    /// [`OperatorError::NotActivated`] if a voter or a learner does not support the version or does
+    /// not answer, or if a later version is active. It also fails if this member is not an `ACTIVE`
+    /// leader, if another command is in progress, or after `timeout`.
+    pub fn activate(&self, version: u16, timeout: Duration) -> Result<String, OperatorError> {
+        self.check_leads()?;
+        let (began_ns, pending) = (
+            Now::read().mono_ns,
+            PendingActivation::begin(self, version)?,
+        );
+        loop {
+            if let Some(done) = pending.poll(self)? {
+                return Ok(done);
+            }
+            wait(ACTIVATE, began_ns, timeout)?;
+        }
+    }
+
+    fn order_showing(
+        &self,
+        order: AdminCommand,
+        timeout: Duration,
+        mut progress: Option<Progress>,
+    ) -> Result<String, OperatorError> {
+        self.check_leads()?;
+        let (began_ns, mut written) = (Now::read().mono_ns, None);
+        let pending = PendingOrder::begin(self, order, began_ns)?;
+        loop {
+            if let Some(done) = pending.poll(self, Now::read().mono_ns) {
+                return done;
+            }
+            if let Some(progress) = &mut progress {
+                progress.update(|| {
+                    written = written.max(self.view.snapshot_bytes(Streams::default()));
+                    progress_of(order.name(), written)
+                });
+            }
+            wait(order.name(), began_ns, timeout)?;
+        }
+    }
+
+    fn check_leads(&self) -> Result<(), OperatorError> {
+        if self.leads() {
+            return Ok(());
+        }
+        let aeron_dir = self.view.aeron_dir.clone();
+        Err(OperatorError::NotLeader { aeron_dir })
+    }
+
+    fn check_state(&self, order: &'static str, needed: i64) -> Result<(), OperatorError> {
+        match self.view.state() {
+            state if state == needed => Ok(()),
+            state => Err(OperatorError::State {
+                order,
+                state: state_name(state),
+                needed: state_name(needed),
+            }),
+        }
+    }
+}
+
+/// Sleeps for one polling interval, or returns an error if the timeout has passed.
+fn wait(order: &'static str, began_ns: i64, timeout: Duration) -> Result<(), OperatorError> {
+    let waited_ns = Now::read().mono_ns - began_ns;
+    if u128::try_from(waited_ns).unwrap_or(0) > timeout.as_nanos() {
+        return Err(OperatorError::Timeout {
+            order,
+            waited_ms: waited_ns / 1_000_000,
+        });
+    }
+    thread::park_timeout(POLL_INTERVAL);
+    Ok(())
+}
+
+pub(crate) fn state_name(state: i64) -> &'static str {
+    const NAMES: [&str; 7] = [
+        "INIT",
+        "ACTIVE",
+        "SUSPENDED",
+        "SNAPSHOT",
+        "QUITTING",
+        "TERMINATING",
+        "CLOSED",
+    ];
+    name_among(&NAMES, state)
+}
+
+fn name_among(names: &[&'static str], code: i64) -> &'static str {
+    let name = usize::try_from(code).ok().and_then(|at| names.get(at));
+    name.copied().unwrap_or("unknown")
+}
+
+/// Returns the state that a value of the election state counter stands for.
+pub(crate) fn election_of(code: i64) -> Option<Code> {
+    Code::ALL.into_iter().find(|it| *it as i64 == code)
+}

@@ -1,0 +1,269 @@
+//! The recovery plan: the snapshot and the log from which a node would start (09 §2.3).
+//!
+//! The plan is read from the node's files, because it is often needed for a node that fails to
+//! start.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use taranis_archive::{
+    catalog::{
+        Catalog, Recording, layout,
+        recover::first_frame,
+        walk::{Tail, walk},
+    },
+    segment::{SegmentFiles, SegmentName},
+};
+use taranis_runtime::io::{Disk as _, Durability, OsDisk};
+
+use super::{
+    error::{OperatorError, of_file},
+    files::verified_log,
+};
+use crate::{
+    admin::output::{Cell, Table},
+    consensus::{
+        protocol::NodeStateEntry,
+        roster::{Roster, Stored},
+    },
+    storage::{
+        node_state,
+        recording_log::{RecordingLog, SnapshotSet},
+    },
+};
+
+/// The catalog of a running or stopped archive, as read from its file.
+#[derive(Debug)]
+pub(crate) struct ArchiveCatalog {
+    path: PathBuf,
+    catalog: Catalog,
+}
+
+impl ArchiveCatalog {
+    pub(crate) fn read(archive_dir: &Path) -> Result<Self, OperatorError> {
+        let path = archive_dir.join(layout::FILE_NAME);
+        let file = OsDisk.read(&path).map_err(of_file(&path))?;
+        let catalog = Catalog::decode(&file, None).map_err(of_file(&path))?;
+        Ok(Self { path, catalog })
+    }
+
+    pub(crate) const fn decoded(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    pub(crate) fn log(&self, recording_id: i64) -> Result<&Recording, OperatorError> {
+        let lacks = || {
+            format!(
+                "the node's log, recording {recording_id}, is missing; expected the archive.dir of the same node"
+            )
+        };
+        self.catalog
+            .get(recording_id)
+            .ok_or_else(lacks)
+            .map_err(of_file(&self.path))
+    }
+
+    /// Returns whether the recording exists and is not known to stop before `end`.
+    pub(crate) fn has(&self, recording_id: i64, end: Option<i64>) -> bool {
+        let recording = self.catalog.get(recording_id);
+        recording.is_some_and(|it| it.stop.is_none_or(|stop| Some(stop.position) >= end))
+    }
+}
+
+/// What a node's files say about its next start.
+pub(crate) struct Plan {
+    pub(crate) can_start: bool,
+    pub(crate) last_term: i64,
+    last_term_base: i64,
+    /// The end of the log according to its segment files, which is known after a crash too.
+    pub(crate) log_end: i64,
+    pub(crate) node_state: NodeStateEntry,
+    pub(crate) stored: Option<Stored>,
+    snapshot: Option<SnapshotSet>,
+    log: Option<Recording>,
+}
+
+impl Plan {
+    pub(crate) fn read(
+        cluster_dir: &Path,
+        archive_dir: &Path,
+        services: usize,
+    ) -> Result<Self, OperatorError> {
+        let files =
+            RecordingLog::decode(cluster_dir, &verified_log(cluster_dir)?, Durability::Taken);
+        let files = files.map_err(of_file(cluster_dir))?;
+        let archive = ArchiveCatalog::read(archive_dir)?;
+        let log = files.recording_id().map(|id| archive.log(id)).transpose()?;
+        let end = log.map_or(Some(0), |log| log.stop.map(|stop| stop.position));
+        let snapshot = files.snapshots(services).into_iter().find(|set| {
+            let mut parts = set.parts.iter();
+            end.is_none_or(|end| set.at.log_position <= end)
+                && parts.all(|part| archive.has(part.recording_id, part.end))
+        });
+        let snapshot_term = snapshot.as_ref().map_or(-1, |it| it.at.leadership_term_id);
+        let last = files.term_history().last();
+        let log_end = log.map_or(Ok(0), |log| end_of(log, archive_dir, 0));
+        let state = node_state::inspect(&OsDisk, cluster_dir).map_err(of_file(cluster_dir))?;
+        Ok(Self {
+            can_start: files.is_enough(snapshot.as_ref(), log.map_or(0, |it| it.start_position)),
+            last_term: last.map_or(snapshot_term, |last| last.term),
+            last_term_base: last.map_or(0, |last| last.base),
+            log_end: log_end.map_err(of_file(archive_dir))?,
+            node_state: state.map_or(NodeStateEntry::ABSENT, |(_, entry)| entry),
+            stored: Stored::read(&OsDisk, cluster_dir)?,
+            snapshot,
+            log: log.cloned(),
+        })
+    }
+
+    pub(crate) const fn has_data(&self) -> bool {
+        self.log.is_some() || self.snapshot.is_some()
+    }
+}
+
+/// Describes the part of a stopped node's log that a new log would lack, if there may be one.
+pub fn loss_by_seeding(cluster_dir: &Path, archive_dir: &Path) -> Option<String> {
+    let files = RecordingLog::decode(
+        cluster_dir,
+        &verified_log(cluster_dir).ok()?,
+        Durability::Taken,
+    );
+    let files = files.ok().filter(|it| it.recording_id().is_some())?;
+    let from = files.snapshot()?.log_position;
+    let until = match Plan::read(cluster_dir, archive_dir, 0) {
+        Ok(plan) if plan.log_end <= from => return None,
+        Ok(plan) => format!("to {}", plan.log_end),
+        Err(_) => "on, if there are any (pass --config to have that checked)".to_owned(),
+    };
+    Some(format!(
+        "the new log would lack the entries from position {from} {until}, although clients may have \
+         had answers to them"
+    ))
+}
+
+/// Returns the position after the last whole frame of a recording. The search begins at `known`,
+/// where a frame begins, if that lies in the last segment.
+pub(crate) fn end_of(recording: &Recording, archive_dir: &Path, known: i64) -> io::Result<i64> {
+    if let Some(stop) = recording.stop {
+        return Ok(stop.position);
+    }
+    let (recording_id, start) = (recording.id, recording.start_position);
+    let files = SegmentFiles::among(&OsDisk.list(archive_dir)?).map_err(io::Error::other)?;
+    // The last segment files may have been created ahead of their first frame.
+    for (base, _) in files.of(recording_id).rev() {
+        let resumed = recording.geometry.place(start, known.max(start));
+        let first = first_frame(&recording.geometry, start, base);
+        let from = if resumed.base == base { resumed } else { first };
+        let path = SegmentName { recording_id, base }.path_in(archive_dir);
+        let (Tail::Whole { end } | Tail::Doubtful { begin: end, .. }) =
+            walk(&OsDisk, &path, &recording.geometry, from, None)?;
+        if end > first.offset {
+            return Ok(base.saturating_add_unsigned(end).max(start));
+        }
+    }
+    Ok(start)
+}
+
+/// Returns the snapshot that a node with `services` services would load, and the part of the log
+/// that it would then replay. It does not modify any file.
+///
+/// `appended_log_position` is -1 while the log is being recorded, and after a crash until the
+/// archive has restarted. `log_end_position` is then read from the segment files. Of the survivors
+/// of one cluster, the best has the highest last term, and then the highest log end.
+///
+/// # Errors
+/// [`OperatorError::File`] or [`OperatorError::Module`] if a file cannot be read, or if the catalog
+/// lacks the node's log.
+pub fn recovery_plan(
+    cluster_dir: &Path,
+    archive_dir: &Path,
+    services: usize,
+) -> Result<Table, OperatorError> {
+    let plan = Plan::read(cluster_dir, archive_dir, services)?;
+    let (log, snapshot) = (plan.log.as_ref(), plan.snapshot.as_ref());
+    let from = snapshot.map_or(0, |set| set.at.log_position);
+    let mut table = Table::new(&[
+        "can_start",
+        "last_leadership_term_id",
+        "last_term_base_log_position",
+        "appended_log_position",
+        "snapshots",
+        "log",
+        "log_end_position",
+        "known_commit_position",
+        "roster",
+    ]);
+    table.add(vec![
+        Cell::Is(plan.can_start),
+        Cell::Number(plan.last_term),
+        Cell::Number(plan.last_term_base),
+        Cell::Number(log.map_or(0, |log| log.stop.map_or(-1, |stop| stop.position))),
+        Cell::Rows(parts(snapshot)),
+        Cell::Rows(replayed(
+            log,
+            from.max(log.map_or(0, |it| it.start_position)),
+        )),
+        Cell::Number(plan.log_end),
+        Cell::Number(plan.node_state.commit),
+        Cell::Rows(members(plan.stored.as_ref().and_then(Stored::roster))),
+    ]);
+    Ok(table)
+}
+
+fn members(roster: Option<&Roster>) -> Table {
+    let mut table = Table::new(&["identity", "version", "id", "votes", "wanted", "member"]);
+    if let Some(roster) = roster {
+        for entry in &roster.entries {
+            table.add(vec![
+                Cell::Text(roster.identity.to_string()),
+                Cell::Number(roster.stamp.version.into()),
+                Cell::Number(entry.id().into()),
+                Cell::Is(entry.is_voter),
+                Cell::Text(entry.wanted.name().to_owned()),
+                Cell::Text(entry.member.show()),
+            ]);
+        }
+    }
+    table
+}
+
+fn parts(snapshot: Option<&SnapshotSet>) -> Table {
+    let mut table = Table::new(&[
+        "service_id",
+        "recording_id",
+        "leadership_term_id",
+        "log_position",
+    ]);
+    if let Some(SnapshotSet { at, parts }) = snapshot {
+        for part in parts {
+            let row = [
+                part.service_id.into(),
+                part.recording_id,
+                at.leadership_term_id,
+                at.log_position,
+            ];
+            table.add(row.map(Cell::Number).to_vec());
+        }
+    }
+    table
+}
+
+fn replayed(log: Option<&Recording>, from: i64) -> Table {
+    let mut table = Table::new(&[
+        "recording_id",
+        "start_position",
+        "stop_position",
+        "mtu_length",
+    ]);
+    if let Some(log) = log {
+        let stop = log.stop.map_or(-1, |stop| stop.position);
+        table.add(
+            [log.id, from, stop, log.mtu_length.into()]
+                .map(Cell::Number)
+                .to_vec(),
+        );
+    }
+    table
+}

@@ -1,0 +1,16 @@
+//! What admin commands print: tables, figures in readable units, and the progress of a long operation.
+//!
+//! Results go to standard output, and everything else goes to standard error.
+
+pub(crate) mod columns;
+mod figures;
+mod progress;
+mod table;
+mod writing;
+
+pub(crate) use columns::columns;
+pub use figures::{bytes, time};
+pub use progress::Progress;
+pub use table::{Cell, Table};
+pub use taranis_transport::tools::stat::grouped;
+pub use writing::{OutputError, write_and_flush};

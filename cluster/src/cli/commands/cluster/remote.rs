@@ -1,0 +1,119 @@
+//! The flags with which `taranis cluster` reaches a cluster from any machine.
+
+use std::net::{IpAddr, SocketAddr};
+
+use clap::Args;
+use taranis_runtime::{config::system_environment, signals::Signals};
+use taranis_transport::security::Secret;
+
+use super::NodeFlags;
+use crate::{
+    admin::{CREDENTIALS_VARIABLE, local::Member},
+    cli::{
+        client::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint, refused},
+        remote::{Remote, RemoteContext},
+    },
+    node::{NodeError, NodeSettings},
+};
+
+/// The flags that identify a cluster by its endpoints, and the user.
+#[derive(Debug, Args)]
+pub(super) struct RemoteFlags {
+    #[command(flatten)]
+    cluster: ClusterFlags,
+    /// The local address to send from, and the port to which members answer. Default: the address
+    /// of the route to each member, and any free port.
+    #[arg(long, value_name = "IP[:PORT]", value_parser = local_address)]
+    reply_endpoint: Option<SocketAddr>,
+    /// The members' admin.stream_id, if they do not use the default.
+    #[arg(long, value_name = "ID")]
+    admin_stream_id: Option<i32>,
+}
+
+impl RemoteFlags {
+    /// Returns whether the command goes over the network instead of through the node's driver. The
+    /// variable counts only if the command could not go through a driver.
+    pub(super) fn is_used(&self, node: &NodeFlags) -> Result<bool, NodeError> {
+        let needs_network = self.cluster.has_user()
+            || self.cluster.has_key()
+            || self.reply_endpoint.is_some()
+            || self.admin_stream_id.is_some();
+        if needs_network && node.dir.is_some() {
+            return Err(refused("--user, --key, --reply-endpoint and --admin-stream-id do not apply to a driver's directory; expected --endpoints".to_owned()));
+        }
+        if needs_network || self.cluster.endpoints().is_some() {
+            return Ok(true);
+        }
+        let is_set = system_environment(ENDPOINTS_VARIABLE).is_some_and(|it| !it.is_empty());
+        // The variable takes precedence over an installed node.
+        let local = crate::cli::commands::installed::default_driver_dir;
+        Ok(is_set && node.dir.is_none() && Member::find(&local()?, node.cluster_id).is_err())
+    }
+
+    fn addresses(&self) -> Result<Vec<String>, NodeError> {
+        let endpoints = match self.cluster.endpoints() {
+            Some(text) => Endpoint::parse_all("--endpoints", &text)?,
+            None => Endpoint::parse_all(
+                ENDPOINTS_VARIABLE,
+                &system_environment(ENDPOINTS_VARIABLE).unwrap_or_default(),
+            )?,
+        };
+        if endpoints.is_empty() {
+            return Err(refused(format!(
+                "--endpoints is required, unless {ENDPOINTS_VARIABLE} is set; expected HOST:PORT of a member"
+            )));
+        }
+        Ok(endpoints.into_iter().map(|it| it.address).collect())
+    }
+
+    /// Returns whether this command encrypts its traffic.
+    pub(super) fn is_encrypted(&self) -> Result<bool, NodeError> {
+        let mut context = RemoteContext::default();
+        context.encrypt_like(&self.encryption()?)?;
+        Ok(context.encryption.is_some())
+    }
+
+    pub(super) fn connect(&self, cluster_id: Option<i32>) -> Result<Remote, NodeError> {
+        let mut context = RemoteContext::default();
+        context.endpoints = self.addresses()?;
+        context.reply_endpoint = self.reply_endpoint;
+        context.stream_id = self.admin_stream_id.unwrap_or(context.stream_id);
+        context.cluster_id = cluster_id;
+        context.encrypt_like(&self.encryption()?)?;
+        let given = self.cluster.credentials(CREDENTIALS_VARIABLE)?;
+        context.credentials = given.map_or_else(credentials_of_variable, Ok)?;
+        // A signal must not end the process before the driver's directory is deleted.
+        let signals = Signals::take_over().map_err(|cause| NodeError::System {
+            what: "signal handlers".to_owned(),
+            cause,
+        })?;
+        Remote::connect(context, signals)
+    }
+
+    /// Returns settings with only the `[encryption]` section. The other variables may describe a
+    /// node on the same machine.
+    fn encryption(&self) -> Result<NodeSettings, NodeError> {
+        let lookup = |name: &str| {
+            system_environment(name).filter(|_| name.starts_with("TARANIS_ENCRYPTION"))
+        };
+        let mut settings = NodeSettings::load(&[], lookup, &[])?;
+        self.cluster.encrypt(&mut settings)?;
+        Ok(settings)
+    }
+}
+
+fn credentials_of_variable() -> Result<Secret, NodeError> {
+    let credentials = system_environment(CREDENTIALS_VARIABLE).unwrap_or_default();
+    if credentials.is_empty() || credentials.contains(':') {
+        return Ok(Secret(credentials));
+    }
+    Err(refused(format!(
+        "{CREDENTIALS_VARIABLE} has no `:`; expected NAME:PASSWORD"
+    )))
+}
+
+fn local_address(text: &str) -> Result<SocketAddr, &'static str> {
+    let without_port = |_| text.parse::<IpAddr>().map(|ip| SocketAddr::new(ip, 0));
+    let address = text.parse::<SocketAddr>().or_else(without_port);
+    address.map_err(|_| "expected an IP address of this machine, with or without :PORT")
+}

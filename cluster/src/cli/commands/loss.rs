@@ -1,0 +1,88 @@
+//! The `taranis loss` command, which prints a driver's loss report.
+
+use std::process::ExitCode;
+
+use clap::Args;
+use taranis_runtime::mem::RegionMapper;
+use taranis_transport::loss_report::{self, LOSS_REPORT_FILE, LossEntry};
+
+use crate::{
+    admin::output::{Cell, Table},
+    cli::commands::stat::{DriverDirFlag, StreamFilter, driver_dir, has},
+    node::NodeError,
+};
+
+/// Show the loss report of a running or stopped driver: which streams arrived with gaps, how often,
+/// how many bytes, and when.
+#[derive(Debug, Args)]
+#[command(after_help = "Example: taranis loss --dir /dev/shm/aeron-mine --stream 1001 --check")]
+pub(crate) struct Loss {
+    #[command(flatten)]
+    place: DriverDirFlag,
+    #[command(flatten)]
+    filter: StreamFilter,
+    /// Show only entries whose sender address and port contain this text.
+    #[arg(long, value_name = "TEXT")]
+    source: Option<String>,
+    /// Print the entries as a JSON array.
+    #[arg(long)]
+    json: bool,
+    /// Exit with status 1 if there are any entries.
+    #[arg(long)]
+    check: bool,
+}
+
+impl Loss {
+    pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
+        let dir = driver_dir(self.place.dir.clone())?;
+        let read = loss_report::read(&RegionMapper::of_files_to_read(), &dir);
+        let mut entries = read.map_err(|cause| NodeError::System {
+            what: dir.join(LOSS_REPORT_FILE).display().to_string(),
+            cause,
+        })?;
+        entries.retain(|entry| self.wants(entry));
+        let text = if self.json {
+            crate::cli::commands::json::table(&table(&entries))
+        } else {
+            let lines: String = entries.iter().map(|entry| entry.line() + "\n").collect();
+            format!(
+                "{}\n{lines}{} loss entries\n",
+                LossEntry::HEADING,
+                entries.len()
+            )
+        };
+        crate::cli::commands::CLI.print(&text)?;
+        Ok(ExitCode::from(u8::from(self.check && !entries.is_empty())))
+    }
+
+    fn wants(&self, entry: &LossEntry) -> bool {
+        let ids = Some((entry.stream_id, entry.session_id));
+        self.filter.wants(ids, &entry.channel) && has(&entry.source, self.source.as_deref())
+    }
+}
+
+fn table(entries: &[LossEntry]) -> Table {
+    let mut table = Table::new(&[
+        "observation_count",
+        "total_bytes_lost",
+        "first_observation_ms",
+        "last_observation_ms",
+        "session_id",
+        "stream_id",
+        "channel",
+        "source",
+    ]);
+    for entry in entries {
+        table.add(vec![
+            Cell::Number(entry.observation_count),
+            Cell::Number(entry.total_bytes_lost),
+            Cell::Number(entry.first_observation_ms),
+            Cell::Number(entry.last_observation_ms),
+            Cell::Number(entry.session_id.into()),
+            Cell::Number(entry.stream_id.into()),
+            Cell::Text(entry.channel.clone()),
+            Cell::Text(entry.source.clone()),
+        ]);
+    }
+    table
+}

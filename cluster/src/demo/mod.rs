@@ -1,0 +1,44 @@
+//! The implementation of `taranis demo`, which runs three nodes on this machine and verifies that
+//! failures lose no data.
+//!
+//! While a client sends requests (bids), the demo replaces a member, kills the leader and wipes a
+//! follower's disk.
+//!
+//! ```text
+//!   Directories, settings, ports ─► Nodes (child processes) ◄── killed and restarted
+//!                                     ▲ counters: CounterView
+//!   Workload ─► Bids (due, sent, answered) ◄──► ClusterSession
+//!                  └──► verify: responses against all three nodes' counters ──► Report, JSON
+//! ```
+//!
+//! The caller supplies the request and response formats through [`Application`]. Start with
+//! `run.rs`. The modules `bids`, `schedule`, `verify` and `report` do no I/O. `floor` measures the
+//! lowest latency that the machine allows, and `soak` runs a soak test of any duration. [`auction`] is
+//! the service that is built into the `taranis` command.
+
+mod application;
+pub mod auction;
+pub(crate) mod bids;
+mod client;
+mod error;
+mod faults;
+mod floor;
+mod load;
+mod narrator;
+mod nodes;
+mod options;
+mod replacement;
+mod report;
+mod run;
+pub(crate) mod schedule;
+mod soak;
+pub(crate) mod verify;
+pub(crate) mod workload;
+
+pub use application::{Answered, Application, CounterTypes};
+pub use error::DemoError;
+pub use options::{Options, Sizes};
+pub use report::{Percentiles, Report};
+pub use run::{run, run_with_replacement};
+pub use soak::{SoakReport, soak};
+pub use verify::{ServiceState, Verdict};

@@ -1,0 +1,421 @@
+//! Offline commands that found a cluster, recover one after a loss, or end the use of a roster
+//! (09 §19.4 A and K).
+
+mod roster_files;
+
+use std::{
+    fs, io,
+    os::unix::fs::{MetadataExt as _, lchown},
+    path::Path,
+};
+
+use taranis_archive::secret_rng::system_key;
+use taranis_runtime::{
+    io::{Disk as _, OsDisk},
+    mem::dir_lock::{DirectoryLock, LOCK_FILE_NAME},
+};
+use taranis_transport::tools::stat::grouped;
+
+use super::stopped_member::roster_files::{Directories, Edit, TO_STATIC, forcing, founding};
+use crate::{
+    admin::local::{
+        error::{OperatorError, of_file},
+        plan::Plan,
+        stopped::lock_stopped,
+    },
+    consensus::{
+        identity,
+        members::{Member, Members},
+        roster::{Incarnation, Roster, Standing, Stored},
+    },
+    module::membership::settings::Mode,
+    node::{NodeSettings, founding::allow_successor},
+    storage::{
+        identity_files::{self, IdentityFiles},
+        member_ids,
+        missing_data::{self, MissingData},
+        node_state::{self, Format},
+        recording_log, roster_file,
+    },
+};
+
+/// The locked `cluster.dir` and `archive.dir` of a stopped member. No Taranis node can start in
+/// them while this value exists.
+#[derive(Debug)]
+pub struct StoppedMember<'a> {
+    settings: &'a NodeSettings,
+    members: &'a Members,
+    own: &'a Member,
+    directories: Directories<'a>,
+    _locks: Vec<DirectoryLock>,
+}
+
+const NO_DATA: &str = "the file is missing, so this directory has no member's data. Check cluster.dir, \
+    or copy a backup's data there first";
+
+const fn refused(why: String) -> OperatorError {
+    OperatorError::Refused { why }
+}
+
+impl<'a> StoppedMember<'a> {
+    /// Locks the directories of a member that has run before, or that was restored from a backup.
+    ///
+    /// # Errors
+    /// [`OperatorError::Running`] if a node uses them, and [`OperatorError::File`] if they have no
+    /// recording log or cannot be locked.
+    pub fn hold(settings: &'a NodeSettings) -> Result<Self, OperatorError> {
+        let directories = directories_of(settings);
+        // Check this first, so that no lock file is left in an unrelated directory.
+        let path = directories.cluster.join(recording_log::layout::FILE_NAME);
+        let explain = |error: io::Error| match error.kind() {
+            io::ErrorKind::NotFound => io::Error::new(error.kind(), NO_DATA),
+            _ => error,
+        };
+        (fs::metadata(&path).map_err(explain)).map_err(of_file(&path))?;
+        Self::lock(settings)
+    }
+
+    fn lock(settings: &'a NodeSettings) -> Result<Self, OperatorError> {
+        let ((members, own), directories) = (own_entry(settings)?, directories_of(settings));
+        let mut locks = Vec::new();
+        for directory in [directories.cluster, directories.archive] {
+            locks.extend(lock_stopped(directory)?);
+            keep_owner(directory)?;
+        }
+        Ok(Self {
+            settings,
+            members,
+            own,
+            directories,
+            _locks: locks,
+        })
+    }
+
+    /// Makes a node the founder of a cluster, and returns a description. Its directories must be
+    /// empty, or have been used only by a node that never joined a cluster.
+    ///
+    /// The node founds the cluster once all others in `cluster.members` run on empty directories.
+    /// They become voters when they have joined. If they have a cluster, the node joins that.
+    /// A node that lists only itself founds none while it has the record of a former cluster.
+    ///
+    /// # Errors
+    /// [`OperatorError::Refused`] if a directory is not empty or the settings do not allow a new
+    /// roster, and otherwise as [`Self::hold`].
+    pub fn init(settings: &'a NodeSettings) -> Result<String, OperatorError> {
+        check_settings(settings)?;
+        let id = own_entry(settings)?.1.id;
+        if let Some(founder) = settings.membership.founder.filter(|it| *it != id) {
+            return Err(refused(format!(
+                "membership.founder=`{founder}` makes that member found the cluster when it starts, \
+                 so member {id} must not. Start the members without this command"
+            )));
+        }
+        let directories = directories_of(settings);
+        let both = [directories.cluster, directories.archive];
+        // A directory with a lock file may be in use, which is the more helpful error.
+        let unlocked = both.iter().filter(|it| !it.join(LOCK_FILE_NAME).exists());
+        if !has_never_joined(settings) {
+            for directory in unlocked {
+                check_empty(directory, directories)?;
+            }
+        }
+        for directory in both {
+            OsDisk
+                .create_directory(directory)
+                .map_err(of_file(directory))?;
+        }
+        let this = Self::lock(settings)?;
+        if !has_never_joined(settings) {
+            both.iter()
+                .try_for_each(|it| check_empty(it, directories))?;
+        }
+        let incarnation = draw()?;
+        let roster = Roster::founded(this.own.clone(), incarnation, this.members.others(id));
+        let identity = roster.identity;
+        this.write(&[founding(roster, incarnation)])?;
+        Ok(allow_successor(settings, this.members, identity))
+    }
+
+    /// Lets a member that lacks data elect a leader without that data, and returns a description. That
+    /// holds until the member has next followed or been a leader.
+    ///
+    /// # Errors
+    /// [`OperatorError::Refused`] if the member has not found data missing, or has lost its roster,
+    /// and otherwise as [`Self::hold`].
+    pub fn accept_loss(settings: &'a NodeSettings) -> Result<String, OperatorError> {
+        let this = Self::hold(settings)?;
+        let (id, dir) = (this.own.id, this.directories.cluster);
+        if Stored::read(&OsDisk, dir)?.is_some_and(|it| it.standing == Standing::Blank) {
+            return Err(refused(format!(
+                "member {id} has no roster, so it votes in no election. If a member still has data, \
+                 run `taranis cluster force` there. Otherwise restore a backup, or found a new cluster"
+            )));
+        }
+        // An acceptance in advance would cover the next mistake.
+        if !MissingData::open(&OsDisk, dir)?.is_noted() {
+            return Err(refused(format!(
+                "member {id} has not found any data missing, so there is no loss to accept. If it \
+                 does not serve after a start, its log says why"
+            )));
+        }
+        this.write(&[Edit::AcceptLoss])?;
+        Ok(format!(
+            "member {id} goes on without the data that it lacks"
+        ))
+    }
+
+    /// Lets a static member start on its data with the ids that `cluster.members` has now. Returns a
+    /// description.
+    ///
+    /// # Errors
+    /// [`OperatorError::Refused`] if the member has a roster, and [`OperatorError::File`] if its files
+    /// cannot be read or written.
+    pub fn accept_members(self) -> Result<String, OperatorError> {
+        let (id, dir) = (self.own.id, self.directories.cluster);
+        if Stored::read(&OsDisk, dir)?.is_some_and(|it| it.standing != Standing::Static) {
+            return Err(refused(format!(
+                "member {id} has a roster; expected static members. A roster changes while its \
+                 cluster runs; see `taranis cluster --help`"
+            )));
+        }
+        self.write(&[Edit::MemberIds(Some(self.members.clone()))])?;
+        let ids = member_ids::text_of(self.members);
+        Ok(format!("member {id} belongs to the members {ids}"))
+    }
+
+    /// Describes what [`Self::force`] would keep and lose, in several lines.
+    ///
+    /// # Errors
+    /// [`OperatorError::Refused`] if the node could not start alone, and [`OperatorError::File`] or
+    /// [`OperatorError::Module`] if its files cannot be read or do not belong together.
+    pub fn describe_force(&self) -> Result<String, OperatorError> {
+        check_settings(self.settings)?;
+        let Directories { cluster, archive } = self.directories;
+        let claim = IdentityFiles::open(&OsDisk, cluster, Some(archive))?.claim();
+        let plan = Plan::read(
+            cluster,
+            archive,
+            self.settings.cluster.context.service_count,
+        )?;
+        if !plan.has_data() || !plan.can_start {
+            return Err(refused(format!(
+                "{} has no complete log or snapshot to start from. Choose another survivor",
+                cluster.display()
+            )));
+        }
+        let roster = plan.stored.as_ref().and_then(Stored::roster);
+        let others: Vec<_> = match roster {
+            Some(roster) => roster.entries.iter().map(|it| &it.member).collect(),
+            None => self.members.iter().collect(),
+        };
+        let others = others.iter().filter(|it| it.id != self.own.id);
+        let dropped: Vec<_> = others
+            .map(|it| format!("{} ({})", it.id, it.ingress))
+            .collect();
+        let (end, commit) = (plan.log_end, plan.node_state.commit);
+        let mut text = format!(
+            "Member {} becomes the only member of a new cluster.\n\
+             \x20 old cluster            {}\n\
+             \x20 last term              {}\n\
+             \x20 log end                {}\n\
+             \x20 known commit position  {}\n\
+             \x20 dropped members        {}\n\
+             It keeps its whole log, including any entries that were never committed.\n\
+             It loses everything that the old cluster committed after the log end.\n",
+            self.own.id,
+            claim
+                .confirmed()
+                .map_or_else(|| "unknown".to_owned(), |it| it.to_string()),
+            plan.last_term,
+            grouped(end),
+            // A backup stores none.
+            if commit > 0 {
+                grouped(commit)
+            } else {
+                "none stored".to_owned()
+            },
+            if dropped.is_empty() {
+                "none".to_owned()
+            } else {
+                dropped.join(", ")
+            },
+        );
+        if commit > end {
+            let lost = grouped(commit - end);
+            text += &format!("At least {lost} committed bytes are missing from this log.\n");
+        }
+        Ok(text)
+    }
+
+    /// Makes this node the only member of a new cluster, with a new identity. Whatever the old
+    /// cluster committed beyond this node's log is lost. Returns a description.
+    ///
+    /// # Errors
+    /// As [`Self::describe_force`]. After [`OperatorError::File`], call this again.
+    pub fn force(self) -> Result<String, OperatorError> {
+        self.describe_force()?;
+        let incarnation = draw()?;
+        self.write(&forcing(self.own, incarnation))?;
+        let (id, identity) = (self.own.id, identity::Identity::drawn(incarnation.get()));
+        Ok(format!(
+            "member {id} is the only member of cluster {identity}"
+        ))
+    }
+
+    /// Removes the roster, so that the node can start with the static members in
+    /// `cluster.members`. Returns a description.
+    ///
+    /// # Errors
+    /// [`OperatorError::Refused`] unless those are exactly the roster's voters, and include this
+    /// node. After [`OperatorError::File`], call this again.
+    pub fn make_static(self) -> Result<String, OperatorError> {
+        let (id, dir) = (self.own.id, self.directories.cluster);
+        let state = node_state::inspect(&OsDisk, dir).map_err(of_file(dir))?;
+        let was_static = state.is_none_or(|(format, _)| format == Format::Static);
+        let stored = Stored::read(&OsDisk, dir)?;
+        match stored.as_ref().map(|it| (&it.standing, it.incarnation)) {
+            None if was_static => return Ok(format!("member {id} is static already")),
+            Some((Standing::Static, _)) => {}
+            Some((Standing::Known(roster), incarnation)) => {
+                self.check_voters(roster, incarnation)?
+            }
+            None | Some((Standing::Blank, _)) => {
+                return Err(refused(format!(
+                    "member {id} has no roster, so it is not known to be a voter. Check cluster.dir, \
+                     or choose another survivor. If it is to rejoin, check the other members, and then move \
+                     its directories aside instead"
+                )));
+            }
+        }
+        self.write(&TO_STATIC)?;
+        // Removing a file does not sync its directory.
+        let opened = fs::OpenOptions::new().read(true).open(dir);
+        opened.and_then(|it| it.sync_all()).map_err(of_file(dir))?;
+        Ok(format!("member {id} is static"))
+    }
+
+    fn check_voters(&self, roster: &Roster, incarnation: Incarnation) -> Result<(), OperatorError> {
+        let id = self.own.id;
+        if !roster.names(id, incarnation) || !roster.voters().any(|voter| voter == id) {
+            let roster = roster.summary();
+            return Err(refused(format!(
+                "member {id} is no voter of its roster: {roster}"
+            )));
+        }
+        let voters = roster.entries.iter().filter(|it| it.is_voter);
+        let mut voters: Vec<_> = voters.map(|it| &it.member).collect();
+        let is_listed = |voter: &&Member| self.members.get(voter.id) == Some(voter);
+        if voters.len() == self.members.len() && voters.iter().all(is_listed) {
+            return Ok(());
+        }
+        voters.sort_by_key(|voter| voter.id);
+        let voters: Vec<_> = voters.into_iter().map(Member::show).collect();
+        Err(refused(format!(
+            "cluster.members=`{}` is invalid; expected the roster's voters, `{}`",
+            self.members,
+            voters.join("|")
+        )))
+    }
+
+    fn write(&self, edits: &[Edit]) -> Result<(), OperatorError> {
+        edits
+            .iter()
+            .try_for_each(|edit| edit.write(&mut OsDisk, self.directories))?;
+        keep_owner(self.directories.cluster)?;
+        keep_owner(self.directories.archive)
+    }
+}
+
+fn directories_of(settings: &NodeSettings) -> Directories<'_> {
+    Directories {
+        cluster: &settings.cluster.context.dir,
+        archive: &settings.archive.storage.dir,
+    }
+}
+
+fn own_entry(settings: &NodeSettings) -> Result<(&Members, &Member), OperatorError> {
+    let (members, id) = (
+        &settings.cluster.context.members,
+        settings.cluster.context.member_id,
+    );
+    let found = members.as_ref().and_then(|all| Some((all, all.get(id)?)));
+    found.ok_or_else(|| refused(format!("cluster.members has no entry for member {id}")))
+}
+
+/// Checks that a node with these settings can start with a roster of a new identity.
+fn check_settings(settings: &NodeSettings) -> Result<(), OperatorError> {
+    let membership = &settings.membership;
+    let faults = membership.contradictions(&settings.cluster.context);
+    let fault = match (membership.mode, membership.identity, faults.first()) {
+        (Mode::Static, ..) => "mode=`static` is invalid; expected `roster`".to_owned(),
+        (_, Some(identity), _) => {
+            format!("identity=`{identity}` is invalid; expected none, as the identity will be new")
+        }
+        (.., Some(fault)) => fault.clone(),
+        (Mode::Roster, None, None) => return Ok(()),
+    };
+    Err(refused(format!("membership.{fault}")))
+}
+
+/// Returns whether a node has run in its directories, but has neither a cluster nor any data.
+fn has_never_joined(settings: &NodeSettings) -> bool {
+    let Directories { cluster, archive } = directories_of(settings);
+    let is_blank = |stored: Stored| stored.standing == Standing::Blank;
+    let has_no_identity = |directory| identity_files::stored_in(&OsDisk, directory).is_none();
+    let services = settings.cluster.context.service_count;
+    Stored::read(&OsDisk, cluster).is_ok_and(|it| it.is_some_and(is_blank))
+        && [cluster, archive].into_iter().all(has_no_identity)
+        && Plan::read(cluster, archive, services).is_ok_and(|plan| !plan.has_data())
+}
+
+/// Checks that a directory is missing, or holds nothing that a node has written.
+fn check_empty(directory: &Path, both: Directories<'_>) -> Result<(), OperatorError> {
+    let entries = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        listed => listed.map_err(of_file(directory))?,
+    };
+    let interrupted = format!("{}.new", roster_file::FILE_NAME);
+    for entry in entries {
+        let entry = entry.map_err(of_file(directory))?;
+        let (name, path) = (entry.file_name(), entry.path());
+        let is_harmless = [LOCK_FILE_NAME, "lost+found", &interrupted]
+            .iter()
+            .any(|it| name == *it);
+        // One of the two directories may lie inside the other.
+        if !is_harmless && !both.cluster.starts_with(&path) && !both.archive.starts_with(&path) {
+            return Err(refused(format!(
+                "{} holds {name:?}; expected an empty directory. A cluster is founded only once, \
+                 so a member that has run only needs to be started. After the loss of a majority, \
+                 `taranis cluster force` with the same flags starts one from restored directories",
+                directory.display()
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Gives the files that these commands create to the owner of their directory, so that a node can
+/// still write them after root has run a command.
+fn keep_owner(directory: &Path) -> Result<(), OperatorError> {
+    let owner = fs::metadata(directory).map_err(of_file(directory))?;
+    for name in [
+        LOCK_FILE_NAME,
+        roster_file::FILE_NAME,
+        identity_files::FILE_NAME,
+        member_ids::FILE_NAME,
+        missing_data::FILE_NAME,
+        node_state::FILE_NAME,
+    ] {
+        let path = directory.join(name);
+        if owner.uid() != 0 && fs::symlink_metadata(&path).is_ok_and(|it| it.uid() == 0) {
+            lchown(&path, Some(owner.uid()), Some(owner.gid())).map_err(of_file(&path))?;
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn draw() -> Result<Incarnation, OperatorError> {
+    let random = system_key(&OsDisk).and_then(|key| key.first_chunk().copied());
+    let random = random.ok_or_else(|| refused("/dev/urandom cannot be read".to_owned()))?;
+    Ok(Incarnation::drawn(u64::from_le_bytes(random)))
+}
