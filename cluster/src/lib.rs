@@ -79,7 +79,9 @@ pub mod backup;
 pub mod cli;
 pub mod client;
 mod consensus;
+#[cfg(feature = "cli")]
 pub mod demo;
+#[cfg(feature = "cli")]
 pub mod model_test;
 pub mod module;
 pub mod node;
@@ -87,6 +89,7 @@ pub mod node;
 pub mod program;
 pub mod replay;
 pub mod service;
+#[cfg(feature = "cli")]
 pub mod sim;
 mod storage;
 #[cfg(test)]

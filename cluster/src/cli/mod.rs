@@ -5,11 +5,11 @@
 //! | `commands` | The arguments and the body of each subcommand. Start here. |
 //! | `client`, `hexadecimal` | The flags and the steps with which a command sends messages. `taranis-bench` shares them. |
 //! | [`remote`], `private_driver` | The tool behind `taranis cluster --endpoints`, and the driver that it starts |
-//! | `restore`, [`scrub`] | Restoring a cluster to an earlier entry, and verifying a node's recordings |
+//! | [`restore`], [`scrub`] | Restoring a cluster to an earlier entry, and verifying a node's recordings |
 //! | `echo` | The service against which latency is measured |
 //!
-//! Most of these need the feature `cli`. The remote tool and what it uses do not, because the tests of
-//! the crate `taranis` call it, and its examples would otherwise compile the whole command.
+//! The remote tool, `restore` and `scrub` parse no arguments, and tests call them directly. The rest
+//! needs the feature `cli`.
 
 #[cfg(feature = "cli")]
 pub mod client;
@@ -21,7 +21,6 @@ pub mod echo;
 mod hexadecimal;
 mod private_driver;
 pub mod remote;
-#[cfg(feature = "cli")]
 pub mod restore;
 pub mod scrub;
 

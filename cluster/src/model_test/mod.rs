@@ -30,6 +30,7 @@ mod identity;
 pub mod links;
 mod member;
 mod network;
+mod packet;
 mod purge;
 pub mod random;
 pub mod reads;

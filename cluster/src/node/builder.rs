@@ -65,7 +65,7 @@ pub struct NodeBuilder {
     pub(super) supervisor: Halt,
     pub(crate) departure: Departure,
     pub(crate) single_read: SingleRead,
-    pub(super) agents: Agents,
+    pub(crate) agents: Agents,
     pub(super) placements: Placements,
     pub(super) own_member: OwnMember,
     pub(super) blocking_ops: BlockingOpCounter,

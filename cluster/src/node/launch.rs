@@ -222,24 +222,3 @@ impl NodeBuilder {
 fn roles_of(agents: &Agents) -> Vec<&'static str> {
     agents.iter().map(|(role, _)| *role).collect()
 }
-
-impl NodeBuilder {
-    /// Replaces the consensus module's agent with one that wraps it.
-    #[cfg(test)]
-    pub(crate) fn wrap_module(&mut self, wrap: impl FnOnce(Box<dyn Agent>) -> Box<dyn Agent>) {
-        self.wrap_role(super::agents::MODULE_ROLE, wrap);
-    }
-
-    /// Replaces the agent with this role, which must exist, with one that wraps it.
-    pub(crate) fn wrap_role(
-        &mut self,
-        of: &str,
-        wrap: impl FnOnce(Box<dyn Agent>) -> Box<dyn Agent>,
-    ) {
-        let mut roles = self.agents.iter().map(|(role, _)| *role);
-        let at = roles.position(|role| role == of);
-        let at = at.expect("a member has been added");
-        let (role, module) = self.agents.remove(at);
-        self.agents.insert(at, (role, wrap(module)));
-    }
-}

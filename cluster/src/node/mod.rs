@@ -14,7 +14,7 @@
 //! For other nodes, read [`Supervisor`] and the builder, [`NodeBuilder`]. [`NodeBuilder::run`]
 //! runs all agents on threads that it starts, while [`NodeBuilder::invoke`] leaves some of them to
 //! be driven by the caller's loop. The components reach the outside world only through an
-//! environment, which is either the operating system or a simulated host (`sim`).
+//! environment, which is either the operating system or a simulated host (`simulated`).
 
 mod admin;
 mod agents;
@@ -40,6 +40,7 @@ mod run_tests;
 pub mod secret_ids;
 mod security;
 pub mod settings;
+pub(crate) mod simulated;
 mod stat;
 pub(crate) mod stopped_member;
 mod supervisor;

@@ -14,12 +14,11 @@ use crate::{
     admin::output::OutputError,
     node::{NodeError, NodeSettings},
     program::number,
-    replay::{Event, EventKind, RecordedLog, Replay},
+    replay::{Event, EventKind, RecordedLog, Replay, text::describe},
     service::{
         ClusteredService, Output,
         typed::{MessageKind, TypedService},
     },
-    testing::comparison::describe,
 };
 
 /// Run the service over the log of a member or a backup, and print each event with what the service sends.

@@ -4,8 +4,8 @@ use std::fmt;
 
 use super::{Event, EventKind, Output, RecordedLog, Replay, ReplayError};
 use crate::{
+    replay::text::describe,
     service::{ClusteredService, typed::SMALL_STATE},
-    testing::comparison::describe,
 };
 
 /// The first event after which two builds are found to differ. The arrays have the old build's value first.

@@ -22,6 +22,7 @@
 mod comparison;
 pub mod recorded;
 mod sandbox;
+pub(crate) mod text;
 
 pub use self::comparison::{Comparison, Difference, compare};
 use self::sandbox::Sandbox;

@@ -8,8 +8,9 @@ use taranis_runtime::{
 use taranis_transport::client::Aeron;
 
 use crate::{
+    node::simulated::Machine,
+    node::simulated::configs,
     service::{ContainerError, PeerRunner},
-    sim::{configs, machine::Machine},
 };
 
 /// The virtual time that passes whenever a callback idles.

@@ -17,11 +17,10 @@ use taranis_transport::{
     counters::type_id::{COMMIT_POSITION, LEADERSHIP_TERM_ID},
 };
 
-use super::{
-    configs::{self, CLIENT, CONSENSUS_PORT, INGRESS_PORT, LOG_PORT},
-    machine::Machine,
+use super::configs::{self, CLIENT, CONSENSUS_PORT, INGRESS_PORT, LOG_PORT};
+use crate::{
+    consensus::codecs::query::Query, module::monitoring::problem::Area, node::simulated::Machine,
 };
-use crate::{consensus::codecs::query::Query, module::monitoring::problem::Area};
 
 /// The type of an Aeron data frame.
 const DATA: u8 = 1;

@@ -1,9 +1,9 @@
-//! The core of every simulated cluster: that of a seed's scenario, of a scene, and of a user's test.
+//! The core of every simulated cluster: that of a seed's scenario, and that of a scene.
 
 use taranis_runtime::sim::{HostId, Settings, Simulation};
 
-use super::{configs::machine_of, error::SimError, machine::Machine, observer::Observer};
-use crate::node::{NodeBuilder, NodeError, NodeSettings};
+use super::{configs::machine_of, error::SimError, observer::Observer};
+use crate::node::{NodeBuilder, NodeError, NodeSettings, simulated::Machine};
 
 /// Simulated machines, and an observer of the members that run on them.
 pub(crate) struct SimCluster {
@@ -94,7 +94,7 @@ impl SimCluster {
         service: impl crate::service::ClusteredService + 'static,
     ) {
         self.start_with(at, settings, |builder| {
-            super::machine::add_member(builder, settings, Box::new(service))
+            crate::node::simulated::add_member(builder, settings, Box::new(service))
         });
     }
 

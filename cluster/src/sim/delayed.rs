@@ -149,3 +149,18 @@ impl Agent for Delayed {
         self.agent.profile()
     }
 }
+
+impl NodeBuilder {
+    /// Replaces the agent with this role, which must exist, with one that wraps it.
+    pub(super) fn wrap_role(
+        &mut self,
+        of: &str,
+        wrap: impl FnOnce(Box<dyn Agent>) -> Box<dyn Agent>,
+    ) {
+        let mut roles = self.agents.iter().map(|(role, _)| *role);
+        let at = roles.position(|role| role == of);
+        let at = at.expect("a member has been added");
+        let (role, module) = self.agents.remove(at);
+        self.agents.insert(at, (role, wrap(module)));
+    }
+}

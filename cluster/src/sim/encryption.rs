@@ -10,8 +10,8 @@ use taranis_runtime::{
 };
 use taranis_transport::driver::encryption::{EncryptionMode, NonceAudit, PrivateKey};
 
-use super::{attacker::Attacker, bug::Bug, error::SimError, machine::Machine};
-use crate::node::{NodeError, NodeSettings, environment::Environment};
+use super::{attacker::Attacker, bug::Bug, error::SimError};
+use crate::node::{NodeError, NodeSettings, environment::Environment, simulated::Machine};
 
 const KEY: &str = "/key";
 const TRUSTED: &str = "/trusted";

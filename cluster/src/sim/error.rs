@@ -2,7 +2,10 @@
 
 use taranis_runtime::sim::NotReached;
 
-use crate::{client::ClusterError, node::NodeError};
+use crate::{
+    client::ClusterError,
+    node::{NodeError, simulated::StartError},
+};
 
 /// The reason why a simulation run failed. Running the same seed again reproduces the failure.
 #[derive(Debug, thiserror::Error)]
@@ -43,4 +46,10 @@ pub enum SimError {
     /// One or more invariants were violated. Each string describes one violation.
     #[error("{}", .0.join("\n"))]
     Broken(Vec<String>),
+}
+
+impl From<StartError> for SimError {
+    fn from(StartError { process, cause }: StartError) -> Self {
+        Self::Start { process, cause }
+    }
 }

@@ -81,22 +81,6 @@ impl Observer {
         }
     }
 
-    /// Creates an observer for services that have no counters. It reads the commit position in
-    /// their place, so [`MemberState::service`] means nothing.
-    pub(crate) fn of_any_service(members: usize) -> Self {
-        Self::of_counter(members, type_id::COMMIT_POSITION)
-    }
-
-    /// Creates an observer that reads this type of counter in place of each of the service's.
-    pub(super) fn of_counter(members: usize, type_id: i32) -> Self {
-        let types = CounterTypes {
-            count: type_id,
-            digest: type_id,
-            position: type_id,
-        };
-        Self::new(members, types)
-    }
-
     pub(super) const fn types(&self) -> CounterTypes {
         self.types
     }
@@ -308,4 +292,24 @@ fn handles(counters: &CountersReader, types: CounterTypes) -> Option<Handles> {
         snapshots: of(type_id::SNAPSHOT_COUNT)?,
         timer_workload: TimerWorkloadCounters::find(counters),
     })
+}
+
+/// The observers of the scenes, whose services lack the counters of an application.
+#[cfg(test)]
+impl Observer {
+    /// Creates an observer for services that have no counters. It reads the commit position in
+    /// their place, so [`MemberState::service`] means nothing.
+    pub(crate) fn of_any_service(members: usize) -> Self {
+        Self::of_counter(members, type_id::COMMIT_POSITION)
+    }
+
+    /// Creates an observer that reads this type of counter in place of each of the service's.
+    pub(super) fn of_counter(members: usize, type_id: i32) -> Self {
+        let types = CounterTypes {
+            count: type_id,
+            digest: type_id,
+            position: type_id,
+        };
+        Self::new(members, types)
+    }
 }

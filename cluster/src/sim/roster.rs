@@ -119,7 +119,8 @@ impl Operator {
 
     /// Begins a request, and abandons any earlier one.
     pub(super) fn begin(&mut self, changes: &[Change]) {
-        let pending = PendingChange::new(&MemberChanges::of(changes), [].into_iter(), usize::MAX);
+        let changes = (changes.iter().cloned()).fold(MemberChanges::default(), MemberChanges::with);
+        let pending = PendingChange::new(&changes, [].into_iter(), usize::MAX);
         self.resume(pending.expect("a simulated request is valid"));
     }
 

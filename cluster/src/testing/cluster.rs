@@ -8,15 +8,14 @@ use taranis_transport::client::Aeron;
 use super::{
     client_host::Command,
     clients::TestClient,
-    comparison::quoted,
     failure::{Failure, FailureKind},
     settings::MEMBERS,
     testbed::{STEP_NS, Setup, Testbed},
 };
 use crate::{
     client::{ClusterClient, ClusterContext, QueryOptions, typed::declare_version},
-    service::ServiceError,
-    service::typed::TYPES_QUERY,
+    replay::text::quoted,
+    service::{ServiceError, typed::TYPES_QUERY},
 };
 
 /// A process is killed within this many of its simulation steps.
@@ -381,7 +380,7 @@ impl TestCluster {
         testbed.log("the members take a snapshot");
         testbed.lacks_snapshots = false;
         let what = "the leader to accept the request for a snapshot";
-        testbed.wait(what, |it| it.order_snapshot().then_some(()))?;
+        testbed.wait(what, |it| it.request_snapshot().then_some(()))?;
         let is_taken = testbed.wait("the snapshot", |it| {
             let is_taken = before.iter().all(|(id, before)| count(it, *id) > *before);
             (is_taken || it.lacks_snapshots).then_some(is_taken)

@@ -1,6 +1,9 @@
 //! The report of a failed test: what went wrong, what led to it, and how to repeat it.
 
-use std::{error::Error, fmt, thread};
+use std::{
+    any::Any,
+    {error::Error, fmt, thread},
+};
 
 /// The environment variable that replaces a test's seeds with one seed.
 pub(super) const SEED_VARIABLE: &str = "TARANIS_TEST_SEED";
@@ -105,3 +108,9 @@ impl fmt::Debug for Failure {
 }
 
 impl Error for Failure {}
+
+pub(crate) fn text_of_panic(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<&str>().copied();
+    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    text.unwrap_or("no panic message").to_owned()
+}

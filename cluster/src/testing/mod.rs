@@ -48,8 +48,9 @@
 mod client_host;
 mod clients;
 pub mod cluster;
-pub(crate) mod comparison;
+mod comparison;
 mod failure;
+mod members;
 mod queries;
 mod random;
 mod recorder;
@@ -62,6 +63,8 @@ mod upgrades;
 
 pub use clients::TestClient;
 pub use cluster::TestCluster;
+#[cfg(feature = "cli")]
+pub(crate) use failure::text_of_panic;
 pub use failure::{Failure, FailureKind};
 pub use service_test::ServiceTest;
 pub use taranis_runtime::cycle::Rng;

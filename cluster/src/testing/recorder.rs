@@ -5,7 +5,7 @@ use std::{mem, ops::RangeInclusive, sync::mpsc::Sender, time::Duration};
 use taranis_runtime::clock::Now;
 
 use super::{
-    comparison::{Instance, Record, quoted},
+    comparison::{Instance, Record},
     queries::{Question, Questions},
     rejections::Rejections,
 };
@@ -14,6 +14,7 @@ use crate::{
         codecs::{CloseReason, log::NewLeadershipTermEvent},
         output::mix,
     },
+    replay::text::quoted,
     service::{
         ClientSession, Cluster, ClusteredService, Output, Pieces, Query, QueryError, Rejection,
         Role, ServiceError, Snapshot, SnapshotReader, SnapshotWriter,

@@ -9,7 +9,7 @@ use taranis_runtime::{config::system_environment, cycle::Rng};
 
 use super::{
     cluster::TestCluster,
-    failure::{Failure, FailureKind, SEED_VARIABLE},
+    failure::{Failure, FailureKind, SEED_VARIABLE, text_of_panic},
     random::RandomScript,
     recorder::Recorder,
     seed::Seed,
@@ -20,7 +20,6 @@ use crate::{
     node::NodeSettings,
     replay::recorded::{RecordedLog, ReplayError},
     service::ClusteredService,
-    sim::text_of_panic,
 };
 
 /// A test of a service. It runs once for each seed, each time on a new [`TestCluster`].

@@ -10,8 +10,8 @@ use taranis_runtime::{
 
 use crate::{
     client::ClusterContext,
+    node::simulated::configs,
     node::{NodeSettings, ThreadingMode},
-    sim::configs,
 };
 
 /// The number of members.

@@ -14,6 +14,7 @@ use super::{
     clients::Clients,
     comparison::{Comparison, Instance},
     failure::{Failure, FailureKind},
+    members::{MemberState, Members},
     queries::{Question, Questions},
     recorder::{Links, Note},
     rejections::Rejections,
@@ -23,14 +24,11 @@ use super::{
 use crate::{
     admin::local::{Member, OperatorError, PendingActivation},
     client::ClusterContext,
-    node::{NodeSettings, ProcessRole},
-    service::ClusteredService,
-    sim::{
-        cluster::SimCluster,
-        configs::CLIENT,
-        machine::{Machine, add_member},
-        observer::{MemberState, Observer},
+    node::{
+        NodeSettings, ProcessRole,
+        simulated::{Machine, configs::CLIENT},
     },
+    service::ClusteredService,
 };
 
 /// The virtual time between two checks.
@@ -62,7 +60,7 @@ pub(super) struct Testbed {
     builds: Vec<MakeService>,
     /// The queries that clients have sent.
     questions: Vec<Question>,
-    cluster: SimCluster,
+    cluster: Members,
     members: [SimulatedMember; MEMBERS],
     client_machine: Machine,
     pub(super) clients: Clients,
@@ -97,13 +95,12 @@ impl Testbed {
             let checked = member.check(ProcessRole::Node);
             checked.map_err(|error| usage(error.to_string()))?;
         }
-        let observer = Observer::of_any_service(MEMBERS);
         let mut world = settings::world(seed);
         world.epoch_ns = setup
             .seed
             .as_ref()
             .map_or(world.epoch_ns, |it| it.epoch_ns());
-        let mut cluster = SimCluster::named("member", world, MEMBERS, observer);
+        let mut cluster = Members::new(world);
         SimAction::Audit(false).apply(&mut cluster.simulation);
         for (machine, member) in cluster.machines.iter().zip(&setup.members) {
             let write = |seed: &Rc<Seed>| seed.write(&mut cluster.simulation, machine.host, member);
@@ -148,7 +145,7 @@ impl Testbed {
     }
 
     pub(super) fn now_ns(&self) -> u64 {
-        self.cluster.now_ns()
+        self.cluster.simulation.now_ns()
     }
 
     pub(super) fn is_stopping(&self, member: usize) -> bool {
@@ -174,9 +171,7 @@ impl Testbed {
         });
         self.members[member].applied = 0;
         let settings = &self.setup.members[member];
-        let started = self.cluster.try_start(member, settings, |builder| {
-            add_member(builder, settings, service)
-        });
+        let started = self.cluster.start(member, settings, service);
         started.map_err(|error| self.failure(FailureKind::MemberStopped, error.to_string()))
     }
 
@@ -199,7 +194,7 @@ impl Testbed {
         version: u16,
     ) -> Result<Result<String, OperatorError>, Failure> {
         let cluster_id = self.setup.members[leader].cluster.context.cluster_id;
-        let find = |it: &mut Self| Member::among(it.cluster.observer.counters(leader)?, cluster_id);
+        let find = |it: &mut Self| Member::among(it.cluster.counters(leader)?, cluster_id);
         let leader = self.wait("the leader's counters", find)?;
         match PendingActivation::begin(&leader, version) {
             Ok(pending) => self.wait("the activation", |_| pending.poll(&leader).transpose()),
@@ -217,7 +212,7 @@ impl Testbed {
         let machine = &mut self.cluster.machines[member];
         machine.kill_after(&mut self.cluster.simulation, steps);
         let process = machine.process.take();
-        self.cluster.observer.on_kill(member);
+        self.cluster.on_kill(member);
         self.wait("the kill", |testbed| {
             let is_alive = process.is_some_and(|it| testbed.cluster.simulation.is_alive(it));
             (!is_alive).then_some(())
@@ -225,7 +220,7 @@ impl Testbed {
     }
 
     pub(super) fn wipe(&mut self, member: usize) {
-        self.cluster.wipe(member);
+        self.cluster.machines[member].wipe(&mut self.cluster.simulation);
     }
 
     /// Cuts a member off from all other machines, or reconnects it.
@@ -261,7 +256,7 @@ impl Testbed {
     }
 
     pub(super) fn state(&mut self, member: usize) -> Option<MemberState> {
-        self.cluster.observer.shown(member)
+        self.cluster.state(member)
     }
 
     pub(super) fn applied(&self, member: usize) -> i64 {
@@ -270,9 +265,9 @@ impl Testbed {
 
     /// Returns the leader and its state, if all reachable members follow it.
     pub(super) fn leader(&mut self) -> Option<(usize, MemberState)> {
-        let (reachable, leader) = (self.reachable(), self.cluster.observer.leader()?);
+        let (reachable, leader) = (self.reachable(), self.cluster.leader()?);
         let state = self.state(leader)?;
-        let follows = |it: MemberState| it.is_settled() && it.term == state.term;
+        let follows = |it: MemberState| it.is_settled && it.term == state.term;
         let is_followed = reachable
             .iter()
             .all(|id| self.state(*id).is_some_and(follows));
@@ -280,8 +275,8 @@ impl Testbed {
     }
 
     /// Asks the leader for a snapshot, and returns whether it has taken the request.
-    pub(super) fn order_snapshot(&mut self) -> bool {
-        self.cluster.observer.order_snapshot().is_some()
+    pub(super) fn request_snapshot(&mut self) -> bool {
+        self.cluster.request_snapshot().is_some()
     }
 
     /// Advances virtual time until `reached` returns a value.
@@ -319,7 +314,7 @@ impl Testbed {
         let until_ns = self.now_ns().saturating_add(ns);
         while self.fatal.is_none() && self.now_ns() < until_ns {
             let step_ns = (10 * STEP_NS).min(until_ns - self.now_ns());
-            self.cluster.run_for(step_ns);
+            self.cluster.simulation.run_for(step_ns);
             self.fatal = self.check().err();
         }
         self.fatal.clone().map_or(Ok(()), Err)

@@ -66,13 +66,9 @@ impl MemberChanges {
         self.with(Change::Move(member))
     }
 
-    fn with(mut self, change: Change) -> Self {
+    pub(crate) fn with(mut self, change: Change) -> Self {
         self.0.push(change);
         self
-    }
-
-    pub(crate) fn of(changes: &[Change]) -> Self {
-        Self(changes.to_vec())
     }
 
     pub(crate) fn removes(&self, id: i32) -> bool {

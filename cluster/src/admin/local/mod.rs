@@ -60,7 +60,7 @@ pub use stopped::StoppedNode;
 /// The interval between polls while waiting for a result.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Values of the control toggle, and state codes of a consensus module (08 §6.1).
-const NEUTRAL: i64 = 1;
+pub(crate) const NEUTRAL: i64 = 1;
 const ACTIVE: i64 = 1;
 const SUSPENDED: i64 = 2;
 const CLOSED: i64 = 6;

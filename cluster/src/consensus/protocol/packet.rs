@@ -2,7 +2,7 @@
 //! it.
 
 use super::message::{
-    AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, Message, NewLeadershipTerm,
+    AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
     RequestVote, StopCatchup, Vote,
 };
 
@@ -20,19 +20,6 @@ pub(crate) enum Packet {
 }
 
 impl Packet {
-    pub(crate) const fn new(message: &Message) -> Self {
-        match message {
-            Message::CanvassPosition(message) => Self::CanvassPosition(*message),
-            Message::RequestVote(message) => Self::RequestVote(*message.message()),
-            Message::Vote(message) => Self::Vote(*message.message()),
-            Message::NewLeadershipTerm(message) => Self::NewLeadershipTerm(*message),
-            Message::AppendPosition(message) => Self::AppendPosition(*message.message()),
-            Message::CommitPosition(message) => Self::CommitPosition(*message),
-            Message::CatchupPosition(message) => Self::CatchupPosition(*message),
-            Message::StopCatchup(message) => Self::StopCatchup(*message),
-        }
-    }
-
     /// Returns the greatest term in the message.
     pub(super) fn term(&self) -> i64 {
         match self {
@@ -47,20 +34,6 @@ impl Packet {
             Self::CommitPosition(it) => it.leadership_term_id,
             Self::CatchupPosition(it) => it.leadership_term_id,
             Self::StopCatchup(it) => it.leadership_term_id,
-        }
-    }
-
-    /// Returns Aeron's name for the message.
-    pub(crate) const fn name(&self) -> &'static str {
-        match self {
-            Self::CanvassPosition(_) => "CanvassPosition",
-            Self::RequestVote(_) => "RequestVote",
-            Self::Vote(_) => "Vote",
-            Self::NewLeadershipTerm(_) => "NewLeadershipTerm",
-            Self::AppendPosition(_) => "AppendPosition",
-            Self::CommitPosition(_) => "CommitPosition",
-            Self::CatchupPosition(_) => "CatchupPosition",
-            Self::StopCatchup(_) => "StopCatchup",
         }
     }
 }

@@ -10,7 +10,8 @@ use taranis_archive::{
 use taranis_runtime::sim::{HostId, Simulation};
 
 use crate::{
-    backup::FORMER_LOG, consensus::output, sim::configs::DATA_DIR, storage::recording_log::layout,
+    backup::former::FORMER_LOG, consensus::output, sim::configs::DATA_DIR,
+    storage::recording_log::layout,
 };
 
 /// Describes each leaked recording of the member on this host. A file that cannot be read counts

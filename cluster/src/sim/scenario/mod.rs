@@ -15,10 +15,7 @@ mod mistakes;
 mod nodes;
 mod settings;
 
-use std::{
-    any::Any,
-    panic::{AssertUnwindSafe, catch_unwind},
-};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use taranis_runtime::sim::{NotReached, Sink};
 
@@ -42,7 +39,7 @@ use super::{
     options::Options,
     plan::{Constraints, Fault, Feature, Kind, Plan},
 };
-use crate::{demo::Application, service::ClusteredService};
+use crate::{demo::Application, service::ClusteredService, testing::text_of_panic};
 
 /// The timeout of each wait in the scenario, in virtual time.
 const TIMEOUT_NS: u64 = 60_000_000_000;
@@ -95,12 +92,6 @@ pub fn run_plan(
     }));
     let outcome = outcome.unwrap_or_else(|it| Err(SimError::Panicked(text_of_panic(&*it))));
     (outcome, coverage)
-}
-
-pub(crate) fn text_of_panic(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().copied();
-    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    text.unwrap_or("no panic message").to_owned()
 }
 
 struct Scenario<'p> {

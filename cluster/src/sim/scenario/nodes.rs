@@ -14,7 +14,7 @@ use crate::{
     consensus::roster::{Roster, RosterVersion},
     demo::CounterTypes,
     module::monitoring::counters::SERVICE_VERSION,
-    node::{ModuleChoice, NodeSettings},
+    node::{ModuleChoice, NodeSettings, simulated::Machine},
     service::ClusteredService,
     sim::{
         attacker::Attacker,
@@ -25,7 +25,7 @@ use crate::{
         delayed::{Blocking, delay_service},
         encryption::Encrypted,
         error::SimError,
-        machine::{self, Machine},
+        machine,
         observer::{MemberState, Observer, WATCHED},
         plan::{Feature, Kind, Plan},
         roster::{Operator, found, stored_on},
@@ -359,9 +359,8 @@ impl<'p> Nodes<'p> {
         let simulation = &mut self.cluster.simulation;
         let machine = &mut self.cluster.machines[node];
         if is_backup {
-            return machine.start(simulation, &settings, |it| {
-                machine::add_backup(it, &settings)
-            });
+            let add = |it: &mut _| machine::add_backup(it, &settings);
+            return Ok(machine.start(simulation, &settings, add)?);
         }
         let highest_version = if has_old_build {
             1

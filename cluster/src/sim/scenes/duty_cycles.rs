@@ -121,8 +121,9 @@ impl Quiet {
             let settings = stage.settings(member);
             stage.cluster.start_with(member, &settings, |builder| {
                 add_member(builder, &settings, service(member))?;
-                builder
-                    .wrap_module(|module| Box::new(Counted(module, counts[member].clone(), false)));
+                builder.wrap_role("consensus", |module| {
+                    Box::new(Counted(module, counts[member].clone(), false))
+                });
                 Ok(())
             });
         }

@@ -80,7 +80,7 @@ use super::{
         self, AERON_DIR, CLIENT, CONSENSUS_PORT, DATA_DIR, INGRESS_PORT, LOG_PORT, SMALL_DATAGRAM,
         SMALL_MTU, ip, machine_of,
     },
-    machine::{Machine, add_backup, add_member, add_node},
+    machine::add_backup,
     observer::Observer,
     roster::{found, stored_on},
     workloads::{
@@ -103,11 +103,15 @@ use crate::{
         rules::Rules,
     },
     module::ModuleContext,
-    node::{Credentials, Member, Members, NodeBuilder, NodeSettings, ThreadingMode},
+    node::{
+        Credentials, Member, Members, NodeBuilder, NodeSettings, ThreadingMode,
+        simulated::{Machine, add_member},
+    },
     service::{
         ClientSession, Cluster, ClusteredService, Rejection, Role, ServiceError, Snapshot,
         SnapshotReader,
     },
+    sim::machine::add_node,
     storage::node_state,
 };
 

@@ -302,7 +302,7 @@ fn a_query_allocates_nothing_in_the_client_the_consensus_module_or_the_container
         let meter = |agent| -> Box<dyn Agent> { Box::new(Metered(agent, allocated.clone())) };
         let add = |builder: &mut NodeBuilder| {
             add_member(builder, &settings, Box::new(service))?;
-            builder.wrap_module(meter);
+            builder.wrap_role("consensus", meter);
             builder.wrap_role("service", meter);
             Ok(())
         };

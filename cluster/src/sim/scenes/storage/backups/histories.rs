@@ -2,7 +2,7 @@
 //! have been purged (09 §18).
 
 use super::*;
-use crate::backup::FORMER_LOG;
+use crate::backup::former::FORMER_LOG;
 
 type Volume = Vec<(PathBuf, Vec<u8>)>;
 
