@@ -9,7 +9,7 @@ use super::{
     nodes::configs::NODES,
     verify::{ServiceState, Verdict},
 };
-use crate::admin::output::{bytes, grouped, time};
+use crate::admin::output::{Cell, bytes, grouped, time};
 
 /// The result of a demo run.
 #[derive(Clone, Debug, Default)]
@@ -79,15 +79,14 @@ impl Percentiles {
         }
     }
 
-    fn json(&self) -> String {
-        let Self {
-            p50,
-            p90,
-            p99,
-            p999,
-            max,
-        } = self;
-        format!("{{\"p50\":{p50},\"p90\":{p90},\"p99\":{p99},\"p999\":{p999},\"max\":{max}}}")
+    fn fields(&self) -> Cell {
+        Cell::Fields(vec![
+            ("p50", count(self.p50)),
+            ("p90", count(self.p90)),
+            ("p99", count(self.p99)),
+            ("p999", count(self.p999)),
+            ("max", count(self.max)),
+        ])
     }
 
     fn columns(&self) -> String {
@@ -119,30 +118,25 @@ impl Report {
     /// leader change affected. `floor_us` has the time of the same number of plain UDP hops.
     /// `verified` is false if the verification found any difference.
     pub fn to_json(&self) -> String {
-        let Verdict {
-            acknowledged,
-            lost,
-            duplicated,
-            digest_equal,
-            ..
-        } = &self.verdict;
-        let Self {
-            messages,
-            election_ms,
-            failover_ms,
-            catchup_ms,
-            healing_ms,
-            ..
-        } = self;
-        format!(
-            "{{\"nodes\":{NODES},\"messages\":{messages},\"acknowledged\":{acknowledged},\"lost\":{lost},\
-             \"duplicated\":{duplicated},\"digest_equal\":{digest_equal},\"election_ms\":{election_ms},\
-             \"failover_ms\":{failover_ms},\"catchup_ms\":{catchup_ms},\"healing_ms\":{healing_ms},\"rtt_us\":{},\"rtt_steady_us\":{},\"floor_us\":{},\"verified\":{}}}\n",
-            self.all.json(),
-            self.steady.json(),
-            self.floor.json(),
-            self.verdict.holds()
-        )
+        let verdict = &self.verdict;
+        let fields = Cell::Fields(vec![
+            ("nodes", count(NODES as u64)),
+            ("messages", count(self.messages)),
+            ("acknowledged", count(verdict.acknowledged)),
+            ("lost", count(verdict.lost)),
+            ("duplicated", count(verdict.duplicated)),
+            ("digest_equal", Cell::Is(verdict.digest_equal)),
+            ("election_ms", Cell::Number(self.election_ms)),
+            ("failover_ms", Cell::Number(self.failover_ms)),
+            ("catchup_ms", Cell::Number(self.catchup_ms)),
+            ("healing_ms", Cell::Number(self.healing_ms)),
+            ("rtt_us", self.all.fields()),
+            ("rtt_steady_us", self.steady.fields()),
+            ("floor_us", self.floor.fields()),
+            ("verified", Cell::Is(verdict.holds())),
+        ]);
+        // This cannot fail, because all keys are strings.
+        serde_json::to_string(&fields).unwrap_or_default() + "\n"
     }
 
     /// Formats the report as human-readable text.
@@ -216,6 +210,10 @@ impl Report {
         }
         text
     }
+}
+
+fn count(number: u64) -> Cell {
+    Cell::Number(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
 /// Formats a number of milliseconds in a human-readable unit.
