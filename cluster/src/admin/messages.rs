@@ -233,7 +233,8 @@ impl<'a> Report<'a> {
 /// What a [`Command`] asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    Order(AdminCommand),
+    /// A command for the leader's control toggle.
+    Toggle(AdminCommand),
     /// A leadership transfer to this member, or to any.
     Transfer(Option<i32>),
     /// The start of a scrub, on any member. Later reports show its result.
@@ -249,16 +250,16 @@ const ACTIVATION: i32 = 102;
 impl Action {
     /// Returns the action of a command, or `None` if this release does not know it.
     pub(crate) fn of(command: &Command) -> Option<Self> {
-        let orders = AdminCommand::ALL.into_iter().map(Self::Order);
+        let toggles = AdminCommand::ALL.into_iter().map(Self::Toggle);
         let version = command.to.and_then(|it| u16::try_from(it).ok());
         let others = [Self::Transfer(command.to), Self::Scrub];
-        let mut all = orders.chain(others).chain(version.map(Self::Activate));
+        let mut all = toggles.chain(others).chain(version.map(Self::Activate));
         all.find(|action| action.code() == command.code)
     }
 
     pub(crate) const fn code(self) -> i32 {
         match self {
-            Self::Order(order) => order.toggle() as i32,
+            Self::Toggle(command) => command.toggle() as i32,
             Self::Transfer(_) => TRANSFER,
             Self::Scrub => SCRUB,
             Self::Activate(_) => ACTIVATION,
@@ -267,7 +268,7 @@ impl Action {
 
     pub(crate) const fn argument(self) -> Option<i32> {
         match self {
-            Self::Order(_) | Self::Scrub => None,
+            Self::Toggle(_) | Self::Scrub => None,
             Self::Transfer(to) => to,
             Self::Activate(version) => Some(version as i32),
         }
@@ -275,7 +276,7 @@ impl Action {
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Self::Order(order) => order.name(),
+            Self::Toggle(command) => command.name(),
             Self::Transfer(_) => "TRANSFER",
             Self::Scrub => "SCRUB",
             Self::Activate(_) => ACTIVATE,

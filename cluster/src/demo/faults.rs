@@ -127,7 +127,7 @@ impl Load<'_> {
     pub(super) fn take_snapshot(&mut self) -> Result<(), DemoError> {
         let aeron_dir = self.supervisor.aeron_dir(self.leader());
         let node = local::Member::find(aeron_dir, None)?;
-        let outcome = node.order(AdminCommand::Snapshot, SNAPSHOT_TIMEOUT)?;
+        let outcome = node.command(AdminCommand::Snapshot, SNAPSHOT_TIMEOUT)?;
         self.supervisor.print_event(&outcome)
     }
 }

@@ -6,7 +6,7 @@ use taranis_runtime::sbe::Message;
 
 use super::{
     commands::{
-        activation::VersionsMessage, outcome::OrderOutcome, termination::TerminationMessage,
+        activation::VersionsMessage, outcome::CommandOutcome, termination::TerminationMessage,
     },
     membership::{change_requests::Request, roster::RosterEvent},
     peers::backups::Proof,
@@ -103,10 +103,10 @@ pub(crate) enum Event {
     /// The snapshot at this position is complete or has failed.
     SnapshotEnded {
         log_position: i64,
-        outcome: OrderOutcome,
+        outcome: CommandOutcome,
     },
     /// The snapshot that an operator's command asked for is complete or has failed.
-    OrderedSnapshotEnded(OrderOutcome),
+    RequestedSnapshotEnded(CommandOutcome),
     /// The recording log names a new snapshot.
     SnapshotStored,
     /// The archive lacks a snapshot that the recording log named.

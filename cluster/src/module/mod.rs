@@ -74,7 +74,7 @@ pub use agent::ConsensusModule;
 pub(crate) use agent::NEEDS_RESTART;
 pub(crate) use commands::activation::{ACTIVATION_REFUSAL, toggle_of as activation_toggle};
 pub(crate) use commands::node_control::NodeToggle;
-pub(crate) use commands::outcome::{ORDER_OUTCOME, OrderOutcome, VALIDATION_OUTCOME};
+pub(crate) use commands::outcome::{COMMAND_OUTCOME, CommandOutcome, VALIDATION_OUTCOME};
 pub use context::ModuleContext;
 pub use context::SERVICES_MAX;
 pub(crate) use embedding::Embedding;

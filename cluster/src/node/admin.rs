@@ -49,7 +49,7 @@ pub(super) fn agent(
         )));
     }
     let readers = cluster
-        .parts
+        .components
         .users
         .as_deref()
         .filter(|_| !has_authenticator);

@@ -418,7 +418,7 @@ impl NodeBuilder {
         let before = self.hold_cluster_dir(settings)?;
         self.claims.add_member(settings, &self.environment)?;
         self.components.push(Component::member(settings));
-        match settings.cluster.parts.module {
+        match settings.cluster.components.module {
             ModuleChoice::Own => self.add_module(settings, before)?,
             ModuleChoice::None => {}
         }
@@ -442,7 +442,7 @@ impl NodeBuilder {
         let connected = self.connect(settings, &name)?;
         let admin = self.admin_agent(settings, &connected.0)?;
         let given = mem::take(&mut self.security.cluster);
-        let users = settings.cluster.parts.users.as_deref();
+        let users = settings.cluster.components.users.as_deref();
         let access_control = self.with_users(given, "cluster", users)?;
         let archive_directory = self.archive_directory.as_deref();
         self.clean_stop = CleanStop::of(&settings.cluster.context.dir, archive_directory);
@@ -511,7 +511,7 @@ impl NodeBuilder {
         settings: &NodeSettings,
         service: Box<dyn ClusteredService>,
     ) -> Result<(), NodeError> {
-        self.add_service_as(settings, settings.cluster.parts.service_id, service)
+        self.add_service_as(settings, settings.cluster.components.service_id, service)
     }
 
     /// Adds a service with the given id, next to other services or in the consensus module's

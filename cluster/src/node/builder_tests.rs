@@ -66,11 +66,11 @@ fn the_admin_agent_does_not_refuse_settings_that_work_without_it() {
         ..AccessControl::default()
     };
 
-    settings.cluster.parts.users = Some(fresh.join("missing"));
+    settings.cluster.components.users = Some(fresh.join("missing"));
     assert_eq!(count_agents(&settings, own), Some(1));
     assert_eq!(count_agents(&settings, none()), None);
 
-    settings.cluster.parts.users = None;
+    settings.cluster.components.users = None;
     settings.cluster.context.ingress_stream_id = settings.admin.stream_id;
     assert_eq!(count_agents(&settings, none()), Some(0));
     settings.cluster.context.ingress_stream_id = 7;

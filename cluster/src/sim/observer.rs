@@ -179,14 +179,14 @@ impl Observer {
 
     /// Requests a cluster snapshot through the leader's control toggle, as an operator would.
     /// Returns the leader, or `None` if there is none or its toggle is busy.
-    pub(crate) fn order_snapshot(&mut self) -> Option<usize> {
-        self.order(SNAPSHOT)
+    pub(crate) fn request_snapshot(&mut self) -> Option<usize> {
+        self.command(SNAPSHOT)
     }
 
     /// Requests a leadership transfer to member `to`, or to any suitable member if `to` is `None`.
     /// Returns the current leader if the request was placed.
-    pub(super) fn order_transfer(&mut self, to: Option<i32>) -> Option<usize> {
-        self.order(transfer_toggle(to))
+    pub(super) fn request_transfer(&mut self, to: Option<i32>) -> Option<usize> {
+        self.command(transfer_toggle(to))
     }
 
     fn integrity_counter(&self, member: usize, which: IntegrityCounter) -> Option<AtomicCounter> {
@@ -223,13 +223,13 @@ impl Observer {
     }
 
     /// Sets the leader's control toggle, and returns the leader if the toggle was free.
-    pub(crate) fn order(&mut self, order: i64) -> Option<usize> {
+    pub(crate) fn command(&mut self, command: i64) -> Option<usize> {
         let leader = self.leader()?;
         let counters = &self.members[leader].as_ref()?.counters;
         let mut toggles = counters.iter();
         let toggle = toggles.find(|one| one.type_id() == type_id::CLUSTER_CONTROL_TOGGLE)?;
         let toggle = counters.atomic(toggle.id())?;
-        toggle.compare_and_set(NEUTRAL, order).then_some(leader)
+        toggle.compare_and_set(NEUTRAL, command).then_some(leader)
     }
 
     /// Returns the current leader, if there is one.

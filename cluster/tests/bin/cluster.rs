@@ -69,8 +69,8 @@ fn the_cluster_command_shows_a_node_and_its_files_and_shuts_it_down() {
 
 #[test]
 fn the_error_for_a_missing_node_names_the_directory() {
-    for order in ["snapshot", "describe", "members"] {
-        let shown = output(&["cluster", order, "--dir", "/dev/shm/taranis-nobody"]);
+    for name in ["snapshot", "describe", "members"] {
+        let shown = output(&["cluster", name, "--dir", "/dev/shm/taranis-nobody"]);
         assert_eq!(shown.status.code(), Some(1));
         assert_eq!(
             text(&shown.stderr),

@@ -131,7 +131,7 @@ fn a_dictionary_answers_stops_on_sigterm_and_has_its_words_after_a_restart() {
         // The service does not support snapshots, so the request must fail. After a restart it
         // replays the log from the start, so nothing is lost.
         let member = Member::find(Path::new(&place.driver_dir()), None).unwrap();
-        let refused = member.order(AdminCommand::Snapshot, TIMEOUT);
+        let refused = member.command(AdminCommand::Snapshot, TIMEOUT);
         assert!(matches!(refused, Err(OperatorError::SnapshotFailed)));
         signals::terminate(&mut node).unwrap();
         let output = node.wait_with_output().unwrap();

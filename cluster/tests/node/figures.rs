@@ -203,7 +203,7 @@ fn of_a_snapshot() {
             println!(
                 "{}",
                 leader
-                    .order(AdminCommand::Snapshot, SNAPSHOT_TIMEOUT)
+                    .command(AdminCommand::Snapshot, SNAPSHOT_TIMEOUT)
                     .unwrap()
             );
             nodes.until("all nodes have taken the snapshot", || {
@@ -270,14 +270,14 @@ fn of_a_transfer() {
 fn hand_over(nodes: &Nodes, from: usize, to: usize) -> Duration {
     let (old, new) = (member(nodes, from), member(nodes, to));
     thread::scope(|scope| {
-        let order = scope.spawn(|| {
+        let command = scope.spawn(|| {
             member(nodes, from)
                 .transfer(Some(to as i32), &Control::default(), TIMEOUT)
                 .unwrap_or_else(|error| panic!("{error}\n{}", nodes.logs()))
         });
         let mut led = Instant::now();
         while !new.leads() && led.elapsed() < TIMEOUT {
-            let is_over = order.is_finished();
+            let is_over = command.is_finished();
             if old.leads() {
                 assert!(!is_over, "member {from} is still the leader");
                 led = Instant::now();

@@ -134,7 +134,7 @@ fn answered_meanwhile(test: &str, is_at_once: bool) -> usize {
     bidder.await_more(&nodes, SOME);
     let driver = nodes.driver_dir(leader);
     let answered = thread::scope(|scope| {
-        let order = scope.spawn(|| run_admin_command(&nodes, "snapshot", &driver).unwrap());
+        let command = scope.spawn(|| run_admin_command(&nodes, "snapshot", &driver).unwrap());
         // Let the in-flight bids be answered before counting starts.
         thread::sleep(LONG / 3);
         let begun = bidder.answered();
@@ -145,7 +145,7 @@ fn answered_meanwhile(test: &str, is_at_once: bool) -> usize {
             0,
             "the snapshot should still be in progress"
         );
-        order.join().unwrap();
+        command.join().unwrap();
         answered
     });
     nodes.until("all nodes have taken the snapshot", || {

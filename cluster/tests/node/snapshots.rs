@@ -27,11 +27,11 @@ pub(crate) fn taken(nodes: &Nodes, id: usize) -> i64 {
 /// standard error on failure.
 pub(crate) fn run_admin_command(
     nodes: &Nodes,
-    order: &str,
+    name: &str,
     driver: &Path,
 ) -> Result<String, String> {
     let mut command = nodes.client_command();
-    command.args(["cluster", order, "--dir"]);
+    command.args(["cluster", name, "--dir"]);
     let output = command.arg(driver).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     if output.status.success() {
@@ -41,14 +41,14 @@ pub(crate) fn run_admin_command(
     }
 }
 
-fn order(nodes: &Nodes, order: &str, leader: usize) -> String {
-    let output_text = run_admin_command(nodes, order, &nodes.driver_dir(leader));
+fn give_command(nodes: &Nodes, name: &str, leader: usize) -> String {
+    let output_text = run_admin_command(nodes, name, &nodes.driver_dir(leader));
     output_text.unwrap_or_else(|complaint| panic!("{complaint}\n{}", nodes.logs()))
 }
 
 /// Requests a snapshot, and waits until each node in `ids` has taken `before + 1` snapshots.
 pub(crate) fn take_snapshot(nodes: &Nodes, ids: &[usize], before: i64) {
-    let output_text = order(nodes, "snapshot", nodes.await_leader());
+    let output_text = give_command(nodes, "snapshot", nodes.await_leader());
     assert!(
         output_text.starts_with("the cluster has taken a snapshot"),
         "{output_text}"
@@ -230,7 +230,7 @@ fn a_cluster_that_was_shut_down_starts_from_its_end() {
     bidder.hold_and_compare(&nodes);
     let before = nodes.await_bids(0);
     for (how, snapshots) in [("shutdown", 1), ("abort", 1)] {
-        let output_text = order(&nodes, how, nodes.await_leader());
+        let output_text = give_command(&nodes, how, nodes.await_leader());
         assert!(
             output_text.starts_with("the cluster has ended"),
             "{output_text}"
@@ -270,7 +270,7 @@ fn a_suspension_during_an_election_applies_to_all_members_or_to_none() {
         state(0).filter(|_| are_alike)
     });
     if state == 2 {
-        order(&nodes, "resume", nodes.await_leader());
+        give_command(&nodes, "resume", nodes.await_leader());
     }
     bidder.resume();
     bidder.await_more(&nodes, SOME);
@@ -290,7 +290,7 @@ fn an_absent_member_does_not_block_the_shutdown_of_its_cluster() {
     nodes.kill(away);
     bidder.await_more(&nodes, SOME);
     bidder.hold(&nodes);
-    order(&nodes, "shutdown", leader);
+    give_command(&nodes, "shutdown", leader);
     for id in [leader, there] {
         nodes.await_good_end(id);
     }
@@ -308,7 +308,7 @@ fn a_suspended_cluster_takes_no_bids_until_it_is_resumed() {
     let leader = nodes.await_first_leader();
     let bidder = Bidder::start("node-suspend", &nodes, SIZES);
     bidder.await_more(&nodes, SOME);
-    let output_text = order(&nodes, "suspend", leader);
+    let output_text = give_command(&nodes, "suspend", leader);
     assert!(
         output_text.starts_with("the cluster is suspended"),
         "{output_text}"
@@ -329,7 +329,7 @@ fn a_suspended_cluster_takes_no_bids_until_it_is_resumed() {
         complaint.contains("the consensus module is SUSPENDED, and needs to be ACTIVE"),
         "{complaint}"
     );
-    let output_text = order(&nodes, "resume", leader);
+    let output_text = give_command(&nodes, "resume", leader);
     assert!(
         output_text.starts_with("the cluster has resumed"),
         "{output_text}"

@@ -142,7 +142,7 @@ impl Directories {
         let directories = Self::new("loads");
         let (_, ended) = directories.supervise(on_error, 1, |member| {
             for _ in 0..2 {
-                member.order(AdminCommand::Snapshot, TIMEOUT).unwrap();
+                member.command(AdminCommand::Snapshot, TIMEOUT).unwrap();
             }
         });
         ended.unwrap();

@@ -94,13 +94,13 @@ impl<'a> Cluster<'a> {
         let count = |nodes: &Nodes<'_>, id| nodes.shown(id).map(|it| it.snapshots);
         let before: [_; COUNT] = array::from_fn(|id| count(&self.nodes, id));
         let leader = self.nodes.leading_member()?;
-        let order = move || {
+        let command = move || {
             leader
-                .order(AdminCommand::Snapshot, TIMEOUT)
+                .command(AdminCommand::Snapshot, TIMEOUT)
                 .map(drop)
                 .map_err(failed)
         };
-        self.during("a snapshot", load, order, |nodes| {
+        self.during("a snapshot", load, command, |nodes| {
             (0..COUNT).all(|id| count(nodes, id) > before[id])
         })
     }
@@ -108,13 +108,13 @@ impl<'a> Cluster<'a> {
     /// Begins another term.
     pub(super) fn transfer(&mut self) -> Result<(), BenchError> {
         let (leader, term) = (self.nodes.leading_member()?, self.client.term());
-        let order = move || {
+        let command = move || {
             leader
                 .transfer(None, &Control::default(), TIMEOUT)
                 .map(drop)
                 .map_err(failed)
         };
-        self.during("a transfer", None, order, |it| it.are_level())?;
+        self.during("a transfer", None, command, |it| it.are_level())?;
         let clock = Stopwatch::new();
         while self.client.term() == term {
             check("the client's move to a new leader", &clock, &mut self.nodes)?;

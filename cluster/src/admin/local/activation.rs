@@ -44,7 +44,7 @@ impl PendingActivation {
             return Ok(Some(format!("service version {version} is active")));
         }
         if !view.is_there() || !view.leads() || view.term() != self.term {
-            return Err(OperatorError::LeaderGone { order: ACTIVATE });
+            return Err(OperatorError::LeaderGone { command: ACTIVATE });
         }
         if is_pending {
             return Ok(None);

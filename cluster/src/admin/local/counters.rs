@@ -26,7 +26,7 @@ use crate::{
     admin::output::{Cell, Table},
     consensus::output::Gap,
     module::{
-        MemberRole, ORDER_OUTCOME, OrderOutcome,
+        COMMAND_OUTCOME, CommandOutcome, MemberRole,
         monitoring::{
             counters::{
                 COMPARED_POSITION, FOLLOWER_LAG, HIGHEST_VERSION, LOWEST_VERSION, SERVICE_LAG,
@@ -114,7 +114,7 @@ impl View {
             state,
             outcome: None,
         };
-        view.outcome = (view.find(ORDER_OUTCOME)).and_then(|id| view.counters.readable(id));
+        view.outcome = (view.find(COMMAND_OUTCOME)).and_then(|id| view.counters.readable(id));
         Some(view)
     }
 
@@ -191,7 +191,7 @@ impl View {
             state,
             toggle,
             has_ended: state == CLOSED || !self.is_there(),
-            outcome: self.outcome.as_ref().map(|it| OrderOutcome::of(it.get())),
+            outcome: self.outcome.as_ref().map(|it| CommandOutcome::of(it.get())),
             snapshots: self.snapshots(),
             commit_position: self.commit_position(),
             led_term: self.leads().then(|| self.term()),
@@ -298,11 +298,11 @@ impl View {
         self.value(type_id::CLUSTER_CONTROL_TOGGLE)
     }
 
-    /// Gives the command `order`, by changing the toggle counter of the given type from `before` to
+    /// Gives the command `command`, by changing the toggle counter of the given type from `before` to
     /// `toggle`. Fails if the counter has another value.
     pub(super) fn set_toggle(
         &self,
-        order: &'static str,
+        command: &'static str,
         type_id: i32,
         before: i64,
         toggle: i64,
@@ -312,7 +312,7 @@ impl View {
             return Ok(());
         }
         let toggle = self.value(type_id);
-        Err(OperatorError::Busy { order, toggle })
+        Err(OperatorError::Busy { command, toggle })
     }
 
     pub(super) fn value(&self, type_id: i32) -> i64 {

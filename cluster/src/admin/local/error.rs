@@ -86,10 +86,10 @@ pub enum OperatorError {
         aeron_dir: PathBuf,
     },
     /// The consensus module is in the wrong state for the command.
-    #[error("unable to {order}: the consensus module is {state}, and needs to be {needed}")]
+    #[error("unable to {command}: the consensus module is {state}, and needs to be {needed}")]
     State {
         /// The name of the command.
-        order: &'static str,
+        command: &'static str,
         /// The module's current state.
         state: &'static str,
         /// The state that the command requires.
@@ -104,20 +104,20 @@ pub enum OperatorError {
         why: String,
     },
     /// Another admin command is still in progress.
-    #[error("unable to {order}: another command is in progress, toggle={toggle}")]
+    #[error("unable to {command}: another command is in progress, toggle={toggle}")]
     Busy {
         /// The name of the command.
-        order: &'static str,
+        command: &'static str,
         /// The current value of the control toggle.
         toggle: i64,
     },
     /// The node lost the leadership before the command was confirmed, so the outcome is unknown.
     #[error(
-        "{order} was sent, but then the node stopped leading; check on the new leader whether it completed"
+        "{command} was sent, but then the node stopped leading; check on the new leader whether it completed"
     )]
     LeaderGone {
         /// The name of the command.
-        order: &'static str,
+        command: &'static str,
     },
     /// The snapshot failed in a service or in the archive.
     #[error(
@@ -125,18 +125,18 @@ pub enum OperatorError {
     )]
     SnapshotFailed,
     /// The command did not complete within the timeout. It is still in progress.
-    #[error("{order} has not completed after {waited_ms} ms, and is still in progress")]
+    #[error("{command} has not completed after {waited_ms} ms, and is still in progress")]
     Timeout {
         /// The name of the command.
-        order: &'static str,
+        command: &'static str,
         /// The time waited, in milliseconds.
         waited_ms: i64,
     },
     /// A command for a single node failed.
-    #[error("{order} has failed; run `taranis cluster errors` for the cause")]
+    #[error("{command} has failed; run `taranis cluster errors` for the cause")]
     Failed {
         /// The name of the command.
-        order: &'static str,
+        command: &'static str,
     },
     /// The node is running, and its files can be changed only while it is stopped.
     #[error(
@@ -150,10 +150,10 @@ pub enum OperatorError {
         pid: Option<i64>,
     },
     /// The leader has stopped, but not in the way that the command requested.
-    #[error("{order} is not confirmed: the leader has stopped, but {why}")]
+    #[error("{command} is not confirmed: the leader has stopped, but {why}")]
     Unconfirmed {
         /// The name of the command.
-        order: &'static str,
+        command: &'static str,
         /// How the outcome differs from the request.
         why: &'static str,
     },

@@ -2,7 +2,7 @@
 //! toggle counter, as Aeron's `ClusterTool` does (08 §7.2).
 //!
 //! [`Member::find`] inspects a node through its driver's counters, so it needs neither an Aeron
-//! client nor the node's files. [`Member::order`] gives the leader an admin command and waits for
+//! client nor the node's files. [`Member::command`] gives the leader an admin command and waits for
 //! the result. [`recording_log`], [`recovery_plan`] and [`ErrorLogs`] read a node's files, and
 //! [`StoppedNode`] modifies the files of a stopped node. [`MemberChanges`] changes the members of a
 //! running cluster, and [`StoppedMember`](crate::node::StoppedMember) writes the roster of a stopped one.
@@ -19,7 +19,7 @@ pub(crate) mod files;
 pub(crate) mod integrity;
 mod local_change;
 mod members;
-mod node_orders;
+mod node_commands;
 mod outcome;
 mod pending;
 pub mod plan;
@@ -51,7 +51,7 @@ pub use error::OperatorError;
 pub use error_logs::{ErrorLogs, is_warning};
 pub use files::recording_log;
 pub use members::{Control, Members};
-pub(crate) use pending::{PendingOrder, PendingTransfer};
+pub(crate) use pending::{PendingCommand, PendingTransfer};
 pub use plan::recovery_plan;
 use progress::MemberCounters;
 pub(crate) use progress::{Streams, ago, progress_of, size};
@@ -213,20 +213,24 @@ impl Member {
     ///
     /// # Errors
     /// [`OperatorError`] if the command is rejected, fails or times out.
-    pub fn order(&self, order: AdminCommand, timeout: Duration) -> Result<String, OperatorError> {
-        self.order_showing(order, timeout, None)
-    }
-
-    /// Like [`Self::order`], but shows the command's progress on standard error.
-    ///
-    /// # Errors
-    /// As [`Self::order`].
-    pub fn order_with_progress(
+    pub fn command(
         &self,
-        order: AdminCommand,
+        command: AdminCommand,
         timeout: Duration,
     ) -> Result<String, OperatorError> {
-        self.order_showing(order, timeout, Some(Progress::start()))
+        self.command_showing(command, timeout, None)
+    }
+
+    /// Like [`Self::command`], but shows the command's progress on standard error.
+    ///
+    /// # Errors
+    /// As [`Self::command`].
+    pub fn command_with_progress(
+        &self,
+        command: AdminCommand,
+        timeout: Duration,
+    ) -> Result<String, OperatorError> {
+        self.command_showing(command, timeout, Some(Progress::start()))
     }
 
     /// Activates a version of the services' logic through this member, which must be the leader.
@@ -250,15 +254,15 @@ impl Member {
         }
     }
 
-    fn order_showing(
+    fn command_showing(
         &self,
-        order: AdminCommand,
+        command: AdminCommand,
         timeout: Duration,
         mut progress: Option<Progress>,
     ) -> Result<String, OperatorError> {
         self.check_leads()?;
         let (began_ns, mut written) = (Now::read().mono_ns, None);
-        let pending = PendingOrder::begin(self, order, began_ns)?;
+        let pending = PendingCommand::begin(self, command, began_ns)?;
         loop {
             if let Some(done) = pending.poll(self, Now::read().mono_ns) {
                 return done;
@@ -266,10 +270,10 @@ impl Member {
             if let Some(progress) = &mut progress {
                 progress.update(|| {
                     written = written.max(self.view.snapshot_bytes(Streams::default()));
-                    progress_of(order.name(), written)
+                    progress_of(command.name(), written)
                 });
             }
-            wait(order.name(), began_ns, timeout)?;
+            wait(command.name(), began_ns, timeout)?;
         }
     }
 
@@ -281,11 +285,11 @@ impl Member {
         Err(OperatorError::NotLeader { aeron_dir })
     }
 
-    fn check_state(&self, order: &'static str, needed: i64) -> Result<(), OperatorError> {
+    fn check_state(&self, command: &'static str, needed: i64) -> Result<(), OperatorError> {
         match self.view.state() {
             state if state == needed => Ok(()),
             state => Err(OperatorError::State {
-                order,
+                command,
                 state: state_name(state),
                 needed: state_name(needed),
             }),
@@ -294,11 +298,11 @@ impl Member {
 }
 
 /// Sleeps for one polling interval, or returns an error if the timeout has passed.
-fn wait(order: &'static str, began_ns: i64, timeout: Duration) -> Result<(), OperatorError> {
+fn wait(command: &'static str, began_ns: i64, timeout: Duration) -> Result<(), OperatorError> {
     let waited_ns = Now::read().mono_ns - began_ns;
     if u128::try_from(waited_ns).unwrap_or(0) > timeout.as_nanos() {
         return Err(OperatorError::Timeout {
-            order,
+            command,
             waited_ms: waited_ns / 1_000_000,
         });
     }

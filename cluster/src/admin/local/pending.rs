@@ -16,29 +16,34 @@ pub(super) const TRANSFER: &str = "TRANSFER";
 
 /// A command for the whole cluster that is in progress.
 #[derive(Debug)]
-pub(crate) struct PendingOrder {
-    order: AdminCommand,
+pub(crate) struct PendingCommand {
+    command: AdminCommand,
     before: CounterReading,
     began_ns: i64,
 }
 
-impl PendingOrder {
+impl PendingCommand {
     /// Sets the control toggle of `leader`.
     pub(crate) fn begin(
         leader: &Member,
-        order: AdminCommand,
+        command: AdminCommand,
         now_ns: i64,
     ) -> Result<Self, OperatorError> {
         let view = &leader.view;
-        leader.check_state(order.name(), order.needs())?;
+        leader.check_state(command.name(), command.needs())?;
         let before = view.read_counters();
-        let toggle = match order {
+        let toggle = match command {
             AdminCommand::Resume if view.toggle() == SUSPEND_TOGGLE => SUSPEND_TOGGLE,
             _ => NEUTRAL,
         };
-        view.set_toggle(order.name(), CLUSTER_CONTROL_TOGGLE, toggle, order.toggle())?;
+        view.set_toggle(
+            command.name(),
+            CLUSTER_CONTROL_TOGGLE,
+            toggle,
+            command.toggle(),
+        )?;
         Ok(Self {
-            order,
+            command,
             before,
             began_ns: now_ns,
         })
@@ -53,7 +58,7 @@ impl PendingOrder {
         let done = leader
             .view
             .read_counters()
-            .outcome_of(self.order, &self.before)?;
+            .outcome_of(self.command, &self.before)?;
         let took_ms = (now_ns - self.began_ns) / 1_000_000;
         Some(done.map(|what| format!("{what} after {took_ms} ms")))
     }

@@ -56,10 +56,10 @@ impl Default for Streams {
 }
 
 /// Describes a running admin command, of whose snapshot the leader has written this many bytes.
-pub(crate) fn progress_of(order: &str, snapshot_bytes: Option<i64>) -> String {
+pub(crate) fn progress_of(command: &str, snapshot_bytes: Option<i64>) -> String {
     match snapshot_bytes.map(|count| bytes(count.unsigned_abs())) {
-        Some(written) => format!("{order} is in progress: {written} of the snapshot written"),
-        None => format!("{order} is in progress"),
+        Some(written) => format!("{command} is in progress: {written} of the snapshot written"),
+        None => format!("{command} is in progress"),
     }
 }
 

@@ -8,7 +8,7 @@ use crate::{
     admin::{
         MS,
         local::{
-            Member, OperatorError, PendingActivation, PendingOrder, PendingTransfer,
+            Member, OperatorError, PendingActivation, PendingCommand, PendingTransfer,
             integrity::NO_CHECKSUMS,
         },
         messages::{Action, Command, Outcome, Verdict},
@@ -32,7 +32,7 @@ struct Accepted {
 
 enum Step {
     New(Action),
-    Ordered(PendingOrder),
+    Toggled(PendingCommand),
     Transferring(PendingTransfer),
     Activating(PendingActivation),
     Ended(Ending),
@@ -113,7 +113,7 @@ impl Commands {
         let since_ns = match &last.step {
             Step::New(_) => last.began_ns,
             Step::Transferring(transfer) => transfer.needs_members_since()?,
-            Step::Ordered(_) | Step::Activating(_) | Step::Ended(_) => return None,
+            Step::Toggled(_) | Step::Activating(_) | Step::Ended(_) => return None,
         };
         Some(Demand {
             since_ns,
@@ -176,8 +176,8 @@ impl Accepted {
             (Step::New(action), Some(member)) if member.leads() || *action == Action::Scrub => {
                 begin(*action, member, local, (self.began_ns, now_ns))?
             }
-            (Step::Ordered(order), Some(member)) => {
-                let done = order.poll(member, now_ns).transpose()?;
+            (Step::Toggled(command), Some(member)) => {
+                let done = command.poll(member, now_ns).transpose()?;
                 done.map(|text| Step::ended(Verdict::Done, &text))
             }
             (Step::Activating(activation), Some(member)) => {
@@ -199,7 +199,7 @@ impl Accepted {
         let waited_ns = now_ns - self.began_ns;
         if next.is_none() && waited_ns > self.timeout_ns {
             return Err(OperatorError::Timeout {
-                order: self.name,
+                command: self.name,
                 waited_ms: waited_ns / MS,
             });
         }
@@ -220,7 +220,9 @@ fn begin(
         } else {
             Step::ended(Verdict::Failed, NO_CHECKSUMS)
         }),
-        Action::Order(order) => Some(Step::Ordered(PendingOrder::begin(member, order, now_ns)?)),
+        Action::Toggle(command) => Some(Step::Toggled(PendingCommand::begin(
+            member, command, now_ns,
+        )?)),
         Action::Activate(to) => Some(Step::Activating(PendingActivation::begin(member, to)?)),
         Action::Transfer(to) => match local.members_since(began_ns) {
             Some(members) => {

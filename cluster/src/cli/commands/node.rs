@@ -41,7 +41,7 @@ impl Node {
     }
 
     fn check(&self, settings: &NodeSettings) -> Result<(), NodeError> {
-        match (self.echo, settings.cluster.parts.service) {
+        match (self.echo, settings.cluster.components.service) {
             (true, ServiceChoice::None) => Err(refused(
                 "--echo runs a service in this process, but cluster.service is `none`; remove one of them".to_owned(),
             )),
@@ -51,7 +51,7 @@ impl Node {
     }
 
     fn service(&self, settings: &NodeSettings) -> Option<Box<dyn ClusteredService>> {
-        match settings.cluster.parts.service {
+        match settings.cluster.components.service {
             ServiceChoice::Auction if self.echo => Some(Box::new(Echo)),
             ServiceChoice::Auction => Some(Box::new(Auction::new())),
             ServiceChoice::None => None,

@@ -224,8 +224,12 @@ impl Remote {
     ///
     /// # Errors
     /// [`NodeError::Operator`] if there is no leader, or the command does not succeed in time.
-    pub fn order(&mut self, order: AdminCommand, timeout: Duration) -> Result<String, NodeError> {
-        let (text, _) = self.command(Action::Order(order), None, Wait::of(timeout))?;
+    pub fn command(
+        &mut self,
+        command: AdminCommand,
+        timeout: Duration,
+    ) -> Result<String, NodeError> {
+        let (text, _) = self.carry_out(Action::Toggle(command), None, Wait::of(timeout))?;
         Ok(text)
     }
 
@@ -233,14 +237,14 @@ impl Remote {
     /// id. If `from` is set and another member leads, this only returns that member's id.
     ///
     /// # Errors
-    /// As [`Self::order`].
+    /// As [`Self::command`].
     pub fn transfer(
         &mut self,
         from: Option<i32>,
         to: Option<i32>,
         timeout: Duration,
     ) -> Result<i32, NodeError> {
-        let (_, leader) = self.command(Action::Transfer(to), from, Wait::of(timeout))?;
+        let (_, leader) = self.carry_out(Action::Transfer(to), from, Wait::of(timeout))?;
         Ok(leader)
     }
 
@@ -248,15 +252,15 @@ impl Remote {
     /// [`Member::activate`](crate::admin::local::Member::activate) does.
     ///
     /// # Errors
-    /// As [`Self::order`].
+    /// As [`Self::command`].
     pub fn activate(&mut self, version: u16, timeout: Duration) -> Result<String, NodeError> {
-        let (text, _) = self.command(Action::Activate(version), None, Wait::of(timeout))?;
+        let (text, _) = self.carry_out(Action::Activate(version), None, Wait::of(timeout))?;
         Ok(text)
     }
 
     /// Runs a command on the leader, unless `only_on` names another member. Returns the result, and
     /// the id of the member that leads afterwards.
-    fn command(
+    fn carry_out(
         &mut self,
         action: Action,
         only_on: Option<i32>,

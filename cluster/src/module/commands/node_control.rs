@@ -20,7 +20,7 @@ impl NodeToggle {
     /// Returns whether the toggle holds this command, and the node may start it. The toggle keeps
     /// its value until the command is done, so that the tool knows when to read the outcome.
     #[inline]
-    pub(crate) fn is_ordered(
+    pub(crate) fn is_requested(
         self,
         counters: &ModuleCounters,
         election: &Election,

@@ -5,7 +5,7 @@
 //! after a shutdown as after a failure.
 
 /// The type of the counter for the outcome of cluster-wide admin commands. Aeron has none.
-pub(crate) const ORDER_OUTCOME: i32 = 2_115;
+pub(crate) const COMMAND_OUTCOME: i32 = 2_115;
 /// The type of the counter for the last validation of this node's recording log.
 pub(crate) const VALIDATION_OUTCOME: i32 = 2_116;
 
@@ -13,7 +13,7 @@ pub(crate) const VALIDATION_OUTCOME: i32 = 2_116;
 /// that it has accepted a command, so a tool that has seen the acceptance never reads an earlier
 /// command's outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OrderOutcome {
+pub(crate) enum CommandOutcome {
     Pending = 0,
     Done = 1,
     Failed = 2,
@@ -29,7 +29,7 @@ pub(crate) enum OrderOutcome {
     EndedWithoutSnapshot = 6,
 }
 
-impl OrderOutcome {
+impl CommandOutcome {
     /// Converts a counter value. An unknown value counts as pending.
     pub(crate) const fn of(value: i64) -> Self {
         match value {

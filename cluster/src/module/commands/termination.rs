@@ -10,7 +10,7 @@
 //! If the leader fails before this completes, the cluster keeps running, because the next leader
 //! does not know about the termination.
 
-use super::{member_queries::NO_MEMBER, outcome::OrderOutcome};
+use super::{member_queries::NO_MEMBER, outcome::CommandOutcome};
 use crate::{
     consensus::{
         codecs::{
@@ -89,12 +89,12 @@ impl Termination {
 
     /// Returns the outcome of the shutdown or abort command, which depends on how many acks are
     /// still missing. `members` is the number of voters.
-    fn outcome(&self, members: usize) -> OrderOutcome {
+    fn outcome(&self, members: usize) -> CommandOutcome {
         match self.missing.len() {
-            missing if 2 * missing >= members => OrderOutcome::EndedWithMinority,
-            _ if self.lacks_snapshot => OrderOutcome::EndedWithoutSnapshot,
-            0 => OrderOutcome::EndedWithAll,
-            _ => OrderOutcome::EndedWithMajority,
+            missing if 2 * missing >= members => CommandOutcome::EndedWithMinority,
+            _ if self.lacks_snapshot => CommandOutcome::EndedWithoutSnapshot,
+            0 => CommandOutcome::EndedWithAll,
+            _ => CommandOutcome::EndedWithMajority,
         }
     }
 
@@ -176,7 +176,7 @@ impl Component for Terminator {
         if ends && termination.is_own {
             termination.missing.retain(|id| needs.members.is_voter(*id));
             let outcome = termination.outcome(needs.members.voter_count());
-            needs.counters.set_order_outcome(outcome);
+            needs.counters.set_command_outcome(outcome);
         }
         needs.control.set(Activity::Terminated, ends);
         Ok(usize::from(ends || termination.step != before))
@@ -202,8 +202,8 @@ impl Component for Terminator {
         match (event, &mut self.0) {
             (Event::Terminate, _) => self.begin(needs),
             (Event::Termination(message), _) => self.on_message(*message, needs),
-            (Event::OrderedSnapshotEnded(outcome), Some(termination)) => {
-                termination.lacks_snapshot = *outcome == OrderOutcome::Failed;
+            (Event::RequestedSnapshotEnded(outcome), Some(termination)) => {
+                termination.lacks_snapshot = *outcome == CommandOutcome::Failed;
             }
             _ => {}
         }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
 
-use super::outcome::{OrderOutcome, PendingCommand};
+use super::outcome::{CommandOutcome, PendingCommand};
 use crate::{
     consensus::{
         codecs::{ClusterAction, log::ClusterActionRequest},
@@ -68,7 +68,7 @@ needs! {
 #[derive(Debug)]
 pub(crate) struct Commands {
     /// The admin command that this leader has in progress.
-    ordered: Option<PendingCommand>,
+    pending: Option<PendingCommand>,
     /// For each action that this leader has appended and that may be uncommitted: the log position
     /// after the action, and the module's state before it.
     before: VecDeque<(i64, ModuleState)>,
@@ -81,7 +81,7 @@ pub(crate) struct Commands {
 impl Create for Commands {
     fn new(needs: &mut CommandsNeeds<'_>) -> Self {
         Self {
-            ordered: None,
+            pending: None,
             before: VecDeque::new(),
             schedule: SnapshotSchedule::new(needs.log.applied(), *needs.now),
             is_wanted: false,
@@ -108,8 +108,8 @@ impl Component for Commands {
     fn poll(&mut self, needs: &mut CommandsNeeds<'_>) -> Result<usize, ModuleError> {
         let is_committed = self.is_committed(needs);
         if is_committed {
-            self.ordered = None;
-            needs.counters.set_order_outcome(OrderOutcome::Done);
+            self.pending = None;
+            needs.counters.set_command_outcome(CommandOutcome::Done);
         }
         let command = self.command(needs, needs.now.mono_ns);
         match command.map(|command| self.carry_out(command, needs)) {
@@ -121,7 +121,7 @@ impl Component for Commands {
 
     /// Rolls back the actions that may be lost.
     fn on_election(&mut self, log_position: i64, needs: &mut CommandsNeeds<'_>) {
-        (self.ordered, self.is_wanted) = (None, false);
+        (self.pending, self.is_wanted) = (None, false);
         if let Some((_, state)) = self.before.drain(..).find(|(at, _)| *at > log_position) {
             needs.control.enter(state, needs.counters);
         }
@@ -159,13 +159,13 @@ impl Component for Commands {
             Event::SnapshotEnded {
                 log_position,
                 outcome,
-            } if self.ordered == Some(PendingCommand::Snapshot(log_position)) => {
-                self.ordered = None;
-                needs.counters.set_order_outcome(outcome);
+            } if self.pending == Some(PendingCommand::Snapshot(log_position)) => {
+                self.pending = None;
+                needs.counters.set_command_outcome(outcome);
                 needs
                     .counters
                     .swap_toggle(Toggle::Snapshot as i64, Toggle::Neutral);
-                needs.outbox.publish(Event::OrderedSnapshotEnded(outcome));
+                needs.outbox.publish(Event::RequestedSnapshotEnded(outcome));
             }
             _ => {}
         }
@@ -177,7 +177,7 @@ impl Commands {
     /// Returns whether the action of the command in progress is committed.
     #[inline]
     fn is_committed(&self, needs: &CommandsNeeds<'_>) -> bool {
-        matches!(self.ordered, Some(PendingCommand::Action(at)) if at <= needs.log.applied())
+        matches!(self.pending, Some(PendingCommand::Action(at)) if at <= needs.log.applied())
     }
 
     /// Returns the toggle's value if this member can act on it now. `Neutral` stands for a
@@ -210,14 +210,14 @@ impl Commands {
         match command {
             Toggle::Inactive => {}
             Toggle::Suspend => {
-                self.append_order(ClusterAction::Suspend, 0, needs)?;
+                self.append_command(ClusterAction::Suspend, 0, needs)?;
                 needs.control.enter(ModuleState::Suspended, needs.counters);
             }
             // If there is nothing to resume, the toggle is reset all the same. Aeron would leave it
             // set, and accept no other command until the next election.
             Toggle::Resume => {
                 if needs.control.state() == ModuleState::Suspended {
-                    self.append_order(ClusterAction::Resume, 0, needs)?;
+                    self.append_command(ClusterAction::Resume, 0, needs)?;
                     needs.control.enter(ModuleState::Active, needs.counters);
                 }
                 needs.counters.set_toggle(Toggle::Neutral);
@@ -227,7 +227,7 @@ impl Commands {
                 needs.outbox.publish(Event::TakeSnapshot(at));
             }
             Toggle::Snapshot | Toggle::Shutdown => {
-                let at = self.append_order(ClusterAction::Snapshot, 0, needs)?;
+                let at = self.append_command(ClusterAction::Snapshot, 0, needs)?;
                 if command == Toggle::Shutdown {
                     needs.outbox.publish(Event::Terminate);
                 }
@@ -240,7 +240,7 @@ impl Commands {
                     .enter(ModuleState::Terminating, needs.counters);
             }
             Toggle::StandbySnapshot => {
-                self.append_order(ClusterAction::Snapshot, ON_STANDBY, needs)?;
+                self.append_command(ClusterAction::Snapshot, ON_STANDBY, needs)?;
                 needs.counters.set_toggle(Toggle::Neutral);
             }
         }
@@ -249,15 +249,15 @@ impl Commands {
 
     /// Appends the cluster action for an operator's command, and sets the counter that shows the
     /// command's outcome to `Pending`.
-    fn append_order(
+    fn append_command(
         &mut self,
         action: ClusterAction,
         flags: i32,
         needs: &mut CommandsNeeds<'_>,
     ) -> Result<At, NotAppended> {
         let at = self.append_action(action, flags, needs)?;
-        needs.counters.set_order_outcome(OrderOutcome::Pending);
-        self.ordered = Some(match action {
+        needs.counters.set_command_outcome(CommandOutcome::Pending);
+        self.pending = Some(match action {
             ClusterAction::Snapshot if flags & ON_STANDBY == 0 => {
                 PendingCommand::Snapshot(at.log_position)
             }

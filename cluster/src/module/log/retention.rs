@@ -13,7 +13,7 @@ use crate::{
     },
     consensus::protocol::ExecutorInput,
     module::{
-        commands::outcome::OrderOutcome,
+        commands::outcome::CommandOutcome,
         component::{Component, Create, Due, needs},
         error::ModuleError,
         events::Event,
@@ -121,7 +121,7 @@ impl Component for LogRetention {
             }
             // A member that catches up leaves snapshots out.
             Event::SnapshotEnded {
-                outcome: OrderOutcome::Failed,
+                outcome: CommandOutcome::Failed,
                 ..
             } if needs.context.snapshots_kept > 0 && needs.election.is_closed() => {
                 self.failure = Some(Cause::SnapshotFailed)

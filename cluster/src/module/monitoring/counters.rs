@@ -20,7 +20,7 @@ use crate::{
     module::{
         commands::{
             node_control::NodeToggle,
-            outcome::{ORDER_OUTCOME, OrderOutcome, VALIDATION_OUTCOME},
+            outcome::{COMMAND_OUTCOME, CommandOutcome, VALIDATION_OUTCOME},
             toggles::Toggle,
         },
         context::ModuleContext,
@@ -92,7 +92,7 @@ enum CounterIndex {
     MaxSnapshot,
     SnapshotsExceeded,
     Differences,
-    OrderOutcome,
+    CommandOutcome,
     ValidationOutcome,
     Lag,
     CommitProblem,
@@ -168,7 +168,7 @@ const LABELS: [Row; 30] = [
         0,
     ),
     (DIFFERENCES, "Cluster services that differ", 0),
-    (ORDER_OUTCOME, "Cluster order outcome", 0),
+    (COMMAND_OUTCOME, "Cluster order outcome", 0),
     (VALIDATION_OUTCOME, "Node validation outcome", 0),
     (FOLLOWER_LAG, "Cluster follower lag in bytes", 0),
     (Area::Commits.type_id(), "Cluster commit problem", 0),
@@ -306,11 +306,11 @@ impl ModuleCounters {
         self.set(CounterIndex::NodeToggle, toggle as i64);
     }
 
-    pub(crate) fn set_order_outcome(&self, outcome: OrderOutcome) {
-        self.set(CounterIndex::OrderOutcome, outcome as i64);
+    pub(crate) fn set_command_outcome(&self, outcome: CommandOutcome) {
+        self.set(CounterIndex::CommandOutcome, outcome as i64);
     }
 
-    pub(crate) fn set_validation_outcome(&self, outcome: OrderOutcome) {
+    pub(crate) fn set_validation_outcome(&self, outcome: CommandOutcome) {
         self.set(CounterIndex::ValidationOutcome, outcome as i64);
     }
 

@@ -310,7 +310,7 @@ impl Component for Repair {
             .link
             .as_ref()
             .is_some_and(RepairLink::has_input)
-            || Validation::is_ordered(needs)
+            || Validation::is_requested(needs)
     }
 
     fn poll(&mut self, needs: &mut RepairNeeds<'_>) -> Result<usize, ModuleError> {

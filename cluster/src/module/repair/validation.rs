@@ -5,7 +5,7 @@ use std::task::Poll;
 use super::RepairNeeds;
 use crate::{
     archive_ops::link::Request,
-    module::{NodeToggle, OrderOutcome, error::ModuleError, events::Event},
+    module::{CommandOutcome, NodeToggle, error::ModuleError, events::Event},
     storage::{file_writer::AsyncFile as _, recording_log::SnapshotSet},
 };
 
@@ -25,8 +25,8 @@ impl Validation {
     }
 
     #[inline]
-    pub(super) fn is_ordered(needs: &RepairNeeds<'_>) -> bool {
-        NodeToggle::ValidateRecordingLog.is_ordered(needs.counters, needs.election, needs.control)
+    pub(super) fn is_requested(needs: &RepairNeeds<'_>) -> bool {
+        NodeToggle::ValidateRecordingLog.is_requested(needs.counters, needs.election, needs.control)
     }
 
     pub(super) fn poll(&mut self, needs: &mut RepairNeeds<'_>) -> usize {
@@ -38,9 +38,9 @@ impl Validation {
             needs.counters.set_node_toggle(NodeToggle::Neutral);
             return 1;
         }
-        let begins = Self::is_ordered(needs);
+        let begins = Self::is_requested(needs);
         if begins {
-            needs.counters.set_validation_outcome(OrderOutcome::Done);
+            needs.counters.set_validation_outcome(CommandOutcome::Done);
             self.sets = Some(needs.recording_log.snapshots(needs.context.service_count));
             self.request = Request::Unsent;
         }
@@ -99,7 +99,9 @@ impl Validation {
             }
             Err(error) => {
                 needs.faults.report(error);
-                needs.counters.set_validation_outcome(OrderOutcome::Failed);
+                needs
+                    .counters
+                    .set_validation_outcome(CommandOutcome::Failed);
                 sets.clear();
             }
         }

@@ -11,7 +11,7 @@ use crate::{
         protocol::{Effect, To},
     },
     module::{
-        commands::outcome::OrderOutcome,
+        commands::outcome::CommandOutcome,
         component::{Component, Due, needs},
         control::{Activity, Control},
         error::ModuleError,
@@ -77,7 +77,7 @@ impl Component for Snapshots {
                 needs.counters.on_snapshot(took_ns);
                 needs.outbox.publish(Event::SnapshotStored);
                 self.retake = Retake::default();
-                OrderOutcome::Done
+                CommandOutcome::Done
             }
             Err(error) => {
                 let has_failed = matches!(error, ModuleError::SnapshotFailed { .. });
@@ -93,7 +93,7 @@ impl Component for Snapshots {
                 if !is_left_out {
                     needs.faults.report(error);
                 }
-                OrderOutcome::Failed
+                CommandOutcome::Failed
             }
         };
         self.end(needs.control);
@@ -239,7 +239,7 @@ impl Snapshots {
         needs.outbox.send(To::All, &SnapshotWanted { log_position });
         needs.outbox.publish(Event::SnapshotWanted { log_position });
         if self.retake.has_become_overdue() {
-            let (log_position, outcome) = (abandoned, OrderOutcome::Failed);
+            let (log_position, outcome) = (abandoned, CommandOutcome::Failed);
             (needs.faults).report(ModuleError::SnapshotNotRetaken { log_position });
             needs.outbox.publish(Event::SnapshotEnded {
                 log_position,

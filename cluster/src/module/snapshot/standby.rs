@@ -94,7 +94,7 @@ impl Component for StandbySnapshots {
 
     #[inline]
     fn has_input(&mut self, needs: &mut StandbySnapshotsNeeds<'_>, _: Now) -> bool {
-        needs.is_ordered()
+        needs.is_requested()
     }
 
     fn poll(&mut self, needs: &mut StandbySnapshotsNeeds<'_>) -> Result<usize, ModuleError> {
@@ -111,7 +111,7 @@ impl Component for StandbySnapshots {
         }
         let noted = needs.note_standby_snapshots();
         self.0 = needs
-            .is_ordered()
+            .is_requested()
             .then(|| Box::new(needs.begin_standby_fetch()));
         Ok(noted + usize::from(self.0.is_some()))
     }
@@ -125,8 +125,12 @@ impl Component for StandbySnapshots {
 
 impl StandbySnapshotsNeeds<'_> {
     #[inline]
-    fn is_ordered(&self) -> bool {
-        NodeToggle::ReplicateStandbySnapshot.is_ordered(self.counters, self.election, self.control)
+    fn is_requested(&self) -> bool {
+        NodeToggle::ReplicateStandbySnapshot.is_requested(
+            self.counters,
+            self.election,
+            self.control,
+        )
     }
 
     /// Writes the snapshots that standby nodes have announced to the recording log, once this

@@ -13,7 +13,7 @@ use crate::{
 /// Fails with the file that shows it, and with what to do.
 pub fn check_example_service(settings: &NodeSettings) -> Result<(), NodeError> {
     let dir = &settings.cluster.context.dir;
-    let name = mark_name(settings.cluster.parts.service_id);
+    let name = mark_name(settings.cluster.components.service_id);
     if !matches!(mark_at(dir, &name), Ok(Some(mark)) if is_of_own_service(&mark)) {
         return Ok(());
     }

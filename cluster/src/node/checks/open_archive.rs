@@ -40,7 +40,7 @@ pub(in crate::node) fn check(settings: &NodeSettings, logins: Logins) -> Result<
         let address = address_of(endpoint, &settings.driver).ok().flatten();
         address.is_some_and(|it| !it.ip().to_canonical().is_loopback())
     };
-    let cause = if settings.cluster.parts.users.is_some() {
+    let cause = if settings.cluster.components.users.is_some() {
         "cluster.users is set"
     } else if !settings.backup.credentials.as_bytes().is_empty() {
         "backup.credentials is set"

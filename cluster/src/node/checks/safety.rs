@@ -56,7 +56,7 @@ pub(crate) fn of(settings: &NodeSettings, has_archive: bool) -> String {
         let ids: Vec<_> = ids.iter().map(i32::to_string).collect();
         add("cluster.members", &ids.join("|"));
     }
-    add("cluster.users", is_set(&settings.cluster.parts.users));
+    add("cluster.users", is_set(&settings.cluster.components.users));
     add("membership.mode", &settings.membership.mode.show());
     add("encryption.mode", &settings.encryption.mode().show());
     add(

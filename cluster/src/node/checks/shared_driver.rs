@@ -74,7 +74,7 @@ impl DriverClaims {
         settings: &NodeSettings,
         environment: &Environment,
     ) -> Result<(), NodeError> {
-        let claims = match settings.cluster.parts.module {
+        let claims = match settings.cluster.components.module {
             ModuleChoice::Own => Claim::of_module(settings),
             ModuleChoice::None => Vec::new(),
         };

@@ -21,7 +21,7 @@ pub struct ClusterSettings {
     /// The consensus module's settings, from which the other components derive theirs.
     pub context: ModuleContext,
     /// The components that run in this process, and the settings of its services.
-    pub parts: MemberComponents,
+    pub components: MemberComponents,
 }
 
 settings! {
@@ -67,19 +67,19 @@ impl Settings for ClusterSettings {
 
     fn set(&mut self, key: &str, text: &str) -> Result<(), &'static str> {
         if MemberComponents::rows().iter().any(|row| row.key == key) {
-            self.parts.set(key, text)
+            self.components.set(key, text)
         } else {
             self.context.set(key, text)
         }
     }
 
     fn get(&self, key: &str) -> Option<String> {
-        self.context.get(key).or_else(|| self.parts.get(key))
+        self.context.get(key).or_else(|| self.components.get(key))
     }
 
     fn fault(&self, key: &str, text: &str) -> Option<String> {
         let of_first = self.context.fault(key, text);
-        of_first.or_else(|| self.parts.fault(key, text))
+        of_first.or_else(|| self.components.fault(key, text))
     }
 }
 
@@ -142,8 +142,10 @@ impl ClusterSettings {
     /// none.
     pub fn contradictions(&self) -> Vec<ConfigError> {
         let mut faults = self.context.contradictions();
-        if self.parts.service != ServiceChoice::None && self.parts.module == ModuleChoice::Own {
-            faults.extend(self.fault_of_service(self.parts.service_id));
+        if self.components.service != ServiceChoice::None
+            && self.components.module == ModuleChoice::Own
+        {
+            faults.extend(self.fault_of_service(self.components.service_id));
         }
         let placed = |fault| ConfigError::Contradiction(format!("cluster.{fault}"));
         faults.into_iter().map(placed).collect()
@@ -151,7 +153,7 @@ impl ClusterSettings {
 
     /// Refuses a `max_sessions` that the driver of this process cannot serve.
     pub(super) fn check_sessions(&self, driver: &DriverSettings) -> Result<(), ConfigError> {
-        match self.parts.module {
+        match self.components.module {
             ModuleChoice::Own => {
                 session_capacity::check(&self.context, driver, open_files::limit())
             }
@@ -174,7 +176,7 @@ impl ClusterSettings {
     pub fn service_context(&self) -> ServiceContext {
         let context = &self.context;
         ServiceContext {
-            service_id: self.parts.service_id,
+            service_id: self.components.service_id,
             cluster_id: context.cluster_id,
             cluster_dir: context.dir.clone(),
             control_channel: context.control_channel.clone(),
@@ -184,12 +186,12 @@ impl ClusterSettings {
             log_fragment_limit: context.log_fragment_limit,
             snapshot_channel: context.snapshot_channel.clone(),
             snapshot_stream_id: context.snapshot_stream_id,
-            snapshot_rate: self.parts.snapshot_rate,
-            service_name: self.parts.service_name.clone(),
-            is_responder: self.parts.service_responder,
-            cycle_threshold: self.parts.service_cycle_threshold,
-            snapshot_threshold: self.parts.service_snapshot_threshold,
-            error_buffer_length: self.parts.service_error_buffer_length,
+            snapshot_rate: self.components.snapshot_rate,
+            service_name: self.components.service_name.clone(),
+            is_responder: self.components.service_responder,
+            cycle_threshold: self.components.service_cycle_threshold,
+            snapshot_threshold: self.components.service_snapshot_threshold,
+            error_buffer_length: self.components.service_error_buffer_length,
         }
     }
 }

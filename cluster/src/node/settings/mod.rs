@@ -373,7 +373,7 @@ impl NodeSettings {
             self.archive.server.mark_file_dir.as_mut(),
             self.archive.access.users.as_mut(),
             Some(&mut self.cluster.context.dir),
-            self.cluster.parts.users.as_mut(),
+            self.cluster.components.users.as_mut(),
             self.admin.users.as_mut(),
             self.membership.identity_dir.as_mut(),
             self.encryption.key.as_mut(),

@@ -142,7 +142,7 @@ fn finish_roll_out(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
             it.nodes
                 .cluster
                 .observer
-                .order(activation_toggle(NEW_VERSION));
+                .command(activation_toggle(NEW_VERSION));
         }
         is_done
     })
@@ -164,7 +164,7 @@ fn scrub(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     scenario.wait("a scrub to leave no damage", |it| {
         let (now_ns, observer) = (it.now_ns(), &mut it.nodes.cluster.observer);
         // Damage in a part of the log that the others have purged goes with the next purge.
-        if now_ns > snapshot_ns && observer.order_snapshot().is_some() {
+        if now_ns > snapshot_ns && observer.request_snapshot().is_some() {
             snapshot_ns = now_ns + SNAPSHOT_NS;
         }
         voters.clone().all(|voter| {
@@ -237,7 +237,7 @@ fn check_leaks(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     let (voters, mut snapshot_ns) = (0..plan.shape.voters, 0);
     scenario.wait("all members to take a last snapshot", |it| {
         let (now_ns, cluster) = (it.now_ns(), &mut it.nodes.cluster);
-        if now_ns > snapshot_ns && cluster.observer.order_snapshot().is_some() {
+        if now_ns > snapshot_ns && cluster.observer.request_snapshot().is_some() {
             snapshot_ns = now_ns + SNAPSHOT_NS;
         }
         voters

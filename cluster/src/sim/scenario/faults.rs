@@ -255,16 +255,16 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
         Kind::BlockingService => nodes.all[node].blocking.begin(),
         Kind::KillService => nodes.kill_service(node),
         Kind::DeafClient => scenario.clients.pause_reading(lasts_ns),
-        Kind::Snapshot => _ = nodes.cluster.observer.order_snapshot()?,
+        Kind::Snapshot => _ = nodes.cluster.observer.request_snapshot()?,
         Kind::Transfer => {
             let to = (node != nodes.latest_leader).then_some(node as i32);
-            nodes.cluster.observer.order_transfer(to)?;
+            nodes.cluster.observer.request_transfer(to)?;
         }
         Kind::Activate => {
             _ = nodes
                 .cluster
                 .observer
-                .order(activation_toggle(NEW_VERSION))?
+                .command(activation_toggle(NEW_VERSION))?
         }
         Kind::NewBuild => {
             nodes.all[node].highest_version = NEW_VERSION;

@@ -403,7 +403,7 @@ impl<'p> Nodes<'p> {
         })?;
         if let Some((process, service)) = own_process {
             process.kill(simulation);
-            settings.cluster.parts.module = ModuleChoice::None;
+            settings.cluster.components.module = ModuleChoice::None;
             process.start(simulation, &settings, |it| {
                 (it.add_service(&settings, service)).map(|()| delay_service(it, spent, &blocking))
             })?;

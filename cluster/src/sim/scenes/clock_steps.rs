@@ -173,7 +173,7 @@ fn a_transfer_to_a_member_whose_clock_is_ahead_is_refused() {
     let (mut stage, leader) = stage().started();
     let wrong = restart_with_wrong_clock(&mut stage, leader, DAY_NS);
     let (messages, elections) = (Messages::capture(), stage.elections());
-    stage.order_transfer(Some(wrong as i32)).unwrap();
+    stage.request_transfer(Some(wrong as i32)).unwrap();
     stage.run_for(SECOND_NS);
     assert_eq!(stage.elections(), elections);
     messages.assert_logged(None, "clock is ahead");

@@ -58,7 +58,7 @@ fn a_request_that_meets_an_election_is_repeated() {
     stage.until("another leads", |stage| {
         let now_leading = stage.leader();
         if now_leading == Some(leader) {
-            stage.order_transfer(None);
+            stage.request_transfer(None);
         }
         now_leading.is_some_and(|it| it != leader)
     });

@@ -37,7 +37,7 @@ pub(super) fn control_toggle(stage: &Stage, member: usize) -> AtomicCounter {
 }
 
 /// Sets a member's control toggle, as an operator's tool does.
-pub(super) fn order(stage: &Stage, member: usize, toggle: i64) {
+pub(super) fn command(stage: &Stage, member: usize, toggle: i64) {
     control_toggle(stage, member).set(toggle);
 }
 
@@ -122,7 +122,7 @@ fn a_leader_names_the_service_that_has_let_the_log_fill() {
 #[test]
 fn a_member_says_that_it_cannot_purge_because_its_snapshot_has_failed() {
     let (mut stage, leader) = Stage::with_service(|_| Box::new(Idle)).started();
-    stage.order_snapshot().unwrap();
+    stage.request_snapshot().unwrap();
     stage.until("it is reported", |it| {
         causes(it, leader) == ["snapshot_failed"]
     });
@@ -195,14 +195,14 @@ fn an_idle_suspended_or_busy_cluster_raises_no_alarm() {
     stage.run_for(REPORT_NS);
     assert!(are_all_fine(&stage));
 
-    order(&stage, leader, SUSPEND);
+    command(&stage, leader, SUSPEND);
     unsent.add(1_000_000);
     stage.run_for(REPORT_NS);
     assert!(condition(&stage, leader).state.contains("SUSPENDED"));
     assert!(are_all_fine(&stage));
 
     // The leader's disk is so slow that the log is full nearly all the time.
-    order(&stage, leader, RESUME);
+    command(&stage, leader, RESUME);
     for _ in 0..4 {
         let (host, before) = (stage.host(leader), stage.count());
         stage.cluster.simulation.stall_disk(host, SECOND_NS);

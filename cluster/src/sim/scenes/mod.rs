@@ -2,6 +2,7 @@
 //! three members, a client and a backup.
 
 mod clock_steps;
+mod commands;
 mod connects;
 mod duty_cycles;
 #[cfg(feature = "encryption")]
@@ -13,7 +14,6 @@ mod health;
 mod leadership;
 mod logins;
 mod membership;
-mod orders;
 mod reads;
 mod services;
 mod session_timeouts;
@@ -68,7 +68,7 @@ use self::{
         services::{Handled, Idle, Service, forward_messages, handling, ignore_messages, respond},
         stage::{ALL, BACKUP, Stage},
     },
-    health::{REPORT_NS, RESUME, SUSPEND, be_patient, causes, condition, order},
+    health::{REPORT_NS, RESUME, SUSPEND, be_patient, causes, command, condition},
     leadership::stalled_log::errors_of,
     logins::guard,
     reads::on,

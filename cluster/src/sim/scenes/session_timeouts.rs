@@ -36,7 +36,7 @@ fn a_dead_session_times_out_between_frequent_snapshots() {
 fn a_dead_session_times_out_between_frequent_suspensions() {
     assert_times_out_despite(|stage, leader| {
         for toggle in [SUSPEND, RESUME] {
-            order(stage, leader, toggle);
+            command(stage, leader, toggle);
             stage.run_for(SECOND_NS / 20);
         }
     });
@@ -44,15 +44,15 @@ fn a_dead_session_times_out_between_frequent_suspensions() {
 
 #[test]
 fn a_dead_session_times_out_between_refused_transfers() {
-    assert_times_out_despite(|stage, leader| order(stage, leader, transfer_toggle(Some(7))));
+    assert_times_out_despite(|stage, leader| command(stage, leader, transfer_toggle(Some(7))));
 }
 
 #[test]
 fn a_suspension_does_not_count_towards_the_timeout() {
     let (mut stage, leader) = start();
-    order(&stage, leader, SUSPEND);
+    command(&stage, leader, SUSPEND);
     stage.run_for(2 * SECOND_NS);
-    order(&stage, leader, RESUME);
+    command(&stage, leader, RESUME);
     stage.run_for(SECOND_NS * 8 / 10);
     assert_eq!(timeouts(&stage, leader), 0);
     stage.run_for(SECOND_NS * 4 / 10);

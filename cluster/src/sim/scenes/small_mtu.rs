@@ -40,7 +40,7 @@ fn an_existing_log_keeps_its_mtu_on_restarted_and_new_members() {
     }
     stage.until("the new member leads", |stage| {
         stage.leader() == Some(new) || {
-            stage.order_transfer(i32::try_from(new).ok());
+            stage.request_transfer(i32::try_from(new).ok());
             false
         }
     });

@@ -74,7 +74,7 @@ pub(crate) struct Bidder {
     count: usize,
     /// The commands to send whose time has not come.
     load: VecDeque<(i64, usize)>,
-    orders: Receiver<ClientCommand>,
+    commands: Receiver<ClientCommand>,
     /// The client reads no answers until this time.
     deaf_until_ns: Option<i64>,
     link: Link,
@@ -103,7 +103,7 @@ impl Bidder {
         workload: Workload,
         count: usize,
         events: Sender<ClientEvent>,
-        orders: Receiver<ClientCommand>,
+        commands: Receiver<ClientCommand>,
     ) -> Self {
         let application = workload.application();
         Self {
@@ -114,7 +114,7 @@ impl Bidder {
             workload,
             count,
             load: VecDeque::new(),
-            orders,
+            commands,
             deaf_until_ns: None,
             link: Link::Idle,
             cluster: None,
@@ -139,9 +139,9 @@ impl Bidder {
 
     fn apply_commands(&mut self, now: Now) {
         while let Some(bids) = &mut self.bids
-            && let Ok(order) = self.orders.try_recv()
+            && let Ok(command) = self.commands.try_recv()
         {
-            match order {
+            match command {
                 ClientCommand::Send(at_ns, count) => self.load.push_back((at_ns, count)),
                 ClientCommand::PauseReading(ns) => self.deaf_until_ns = Some(now.mono_ns + ns),
                 ClientCommand::KeepOnly(count) => {

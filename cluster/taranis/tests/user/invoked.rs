@@ -179,14 +179,16 @@ impl Loop {
     }
 
     /// Gives an admin command to a member, while the gateway's window stays full if `is_busy`.
-    fn order(
+    fn command(
         &mut self,
         place: &Fixture,
         is_busy: bool,
-        order: impl FnOnce(Member) + Send + 'static,
+        command: impl FnOnce(Member) + Send + 'static,
     ) {
         let member = Member::find(&place.shm.join("driver"), None).unwrap();
-        let ordering = thread::Builder::new().spawn(move || order(member)).unwrap();
+        let ordering = thread::Builder::new()
+            .spawn(move || command(member))
+            .unwrap();
         self.until("the command ends", |it| {
             it.send_if(|_| is_busy);
             ordering.is_finished()
@@ -196,7 +198,7 @@ impl Loop {
 
     /// Transfers the leadership with requests in flight, and waits for their outcomes.
     fn transfer(&mut self, from: &Fixture, to: usize) {
-        self.order(from, true, move |member| {
+        self.command(from, true, move |member| {
             let control = Control::default();
             member.transfer(Some(to as i32), &control, TIMEOUT).unwrap();
         });
@@ -264,8 +266,8 @@ fn a_loop_reads_the_status_and_is_a_client_on_each_backend_and_with_any_share_of
         }
 
         for (command, serves) in [(AdminCommand::Suspend, false), (AdminCommand::Resume, true)] {
-            it.order(&places[0], false, move |member| {
-                _ = member.order(command, TIMEOUT).unwrap()
+            it.command(&places[0], false, move |member| {
+                _ = member.command(command, TIMEOUT).unwrap()
             });
             it.until("the status follows", |it| {
                 it.statuses()[0].is_serving == serves
@@ -433,8 +435,8 @@ fn a_member_that_starts_from_a_snapshot_shows_no_earlier_term() {
         });
         terms.push(it.settle().1.leadership_term_id);
         if life == 1 {
-            it.order(&places[0], false, |member| {
-                _ = member.order(AdminCommand::Snapshot, TIMEOUT).unwrap()
+            it.command(&places[0], false, |member| {
+                _ = member.command(AdminCommand::Snapshot, TIMEOUT).unwrap()
             });
         }
         let node = it.nodes.remove(0);

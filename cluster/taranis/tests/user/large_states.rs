@@ -104,7 +104,7 @@ fn a_snapshot_that_fails_frees_its_clone_and_the_member_serves_on() {
     let mut cluster = connect(&client, &place, TIMEOUT);
     let member = Member::find(&place.shm.join("driver"), None).unwrap();
     for _ in 0..2 {
-        member.order(AdminCommand::Snapshot, TIMEOUT).unwrap_err();
+        member.command(AdminCommand::Snapshot, TIMEOUT).unwrap_err();
         cluster.request(&[]).unwrap();
     }
     wait_for("no clone remains", || Arc::strong_count(&CLONES) == 1);
@@ -112,7 +112,7 @@ fn a_snapshot_that_fails_frees_its_clone_and_the_member_serves_on() {
 
 fn snapshot(place: &Fixture) {
     let member = Member::find(&place.shm.join("driver"), None).unwrap();
-    member.order(AdminCommand::Snapshot, 4 * TIMEOUT).unwrap();
+    member.command(AdminCommand::Snapshot, 4 * TIMEOUT).unwrap();
 }
 
 #[test]

@@ -72,18 +72,20 @@ impl OwnNode {
         self.until("the time passes", |_, now| now.mono_ns > end_ns);
     }
 
-    fn order(&self, order: impl FnOnce(Member) + Send + 'static) -> thread::JoinHandle<()> {
+    fn command(&self, command: impl FnOnce(Member) + Send + 'static) -> thread::JoinHandle<()> {
         let member = Member::find(&self.place.shm.join("driver"), None).unwrap();
-        thread::Builder::new().spawn(move || order(member)).unwrap()
+        thread::Builder::new()
+            .spawn(move || command(member))
+            .unwrap()
     }
 
     fn activate(&self) -> thread::JoinHandle<()> {
-        self.order(|member| _ = member.activate(2, TIMEOUT).unwrap())
+        self.command(|member| _ = member.activate(2, TIMEOUT).unwrap())
     }
 
-    fn await_order(&mut self, order: thread::JoinHandle<()>) {
-        self.until("the command ends", |_, _| order.is_finished());
-        order.join().unwrap();
+    fn await_command(&mut self, command: thread::JoinHandle<()>) {
+        self.until("the command ends", |_, _| command.is_finished());
+        command.join().unwrap();
     }
 
     fn gateway(&self) -> Gateway<Sum> {
@@ -149,7 +151,7 @@ fn the_manuals_loop_and_its_consumers_pass_an_activation() {
             && new.committed() > Some(10)
             && old.in_flight() == 0
     });
-    own.await_order(activation);
+    own.await_command(activation);
     assert_eq!(own.node.status().unwrap().active_version, Some(2));
     assert!(early.error().unwrap().to_string().contains("before"));
     assert!(sums.iter().copied().eq(1..=sums.len() as u64));
@@ -173,7 +175,7 @@ fn an_outdated_gateway_ends_its_requests_on_the_old_session_and_on_a_new_one() {
     own.neglect_clients(Duration::from_millis(2_500));
     own.request(&mut present).1.unwrap();
     let activation = own.activate();
-    own.await_order(activation);
+    own.await_command(activation);
     for gateway in [&mut present, &mut absent] {
         (0..3).for_each(|_| gateway.send(1, Now::read()).unwrap());
         let outcomes = own.await_state(gateway, ClientState::Outdated);
@@ -314,8 +316,8 @@ fn a_request_that_cannot_end_delays_the_shutdown_only_until_its_gateway_is_dropp
     let mut own = OwnNode::start("own-stuck", &[]);
     let mut gateway = own.gateway();
     own.await_state(&mut gateway, ClientState::Ready);
-    let suspension = own.order(|it| _ = it.order(AdminCommand::Suspend, TIMEOUT).unwrap());
-    own.await_order(suspension);
+    let suspension = own.command(|it| _ = it.command(AdminCommand::Suspend, TIMEOUT).unwrap());
+    own.await_command(suspension);
     gateway.send(1, Now::read()).unwrap();
     own.node.stop("enough");
     assert!(!own.node.is_stopping() && own.node.reason().is_some());

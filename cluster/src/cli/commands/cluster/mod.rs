@@ -1,5 +1,6 @@
 //! The `taranis cluster` command, with which an operator controls and inspects a cluster.
 
+mod admin_command;
 mod change;
 mod files;
 mod help;
@@ -9,7 +10,6 @@ mod install;
 mod log;
 mod new_directories;
 mod new_nodes;
-mod order;
 mod remote;
 mod roster;
 mod scrub;
@@ -50,27 +50,27 @@ enum Sub {
     /// Print the leader's member id. Fails if there is no leader.
     Leader(inspect::Leader),
     /// Take a snapshot on all nodes, from which they can restart.
-    Snapshot(order::LeaderTarget),
+    Snapshot(admin_command::LeaderTarget),
     /// Stop accepting messages from clients.
-    Suspend(order::LeaderTarget),
+    Suspend(admin_command::LeaderTarget),
     /// Resume a suspended cluster.
-    Resume(order::LeaderTarget),
+    Resume(admin_command::LeaderTarget),
     /// Transfer the leadership to another member, for example before stopping or upgrading this
     /// node.
     Transfer(transfer::Transfer),
     /// Activate a version of the service's logic, once all members support it.
-    Activate(order::Activate),
+    Activate(admin_command::Activate),
     /// Take a snapshot on all nodes, and then stop them.
-    Shutdown(order::LeaderTarget),
+    Shutdown(admin_command::LeaderTarget),
     /// Stop all nodes without taking a snapshot.
-    Abort(order::LeaderTarget),
+    Abort(admin_command::LeaderTarget),
     /// Take a snapshot on standby nodes only.
-    StandbySnapshot(order::LeaderTarget),
+    StandbySnapshot(admin_command::LeaderTarget),
     /// Make one node copy the latest snapshot that a standby node has announced to it.
-    ReplicateStandbySnapshot(order::CommandTarget),
+    ReplicateStandbySnapshot(admin_command::CommandTarget),
     /// Make one node invalidate the snapshots that are missing from its archive.
     #[command(alias = "validate-recording-log")]
-    Validate(order::CommandTarget),
+    Validate(admin_command::CommandTarget),
     /// Check the log and the snapshots for damage now, and repair it. Fails if damage remains.
     Scrub(scrub::Scrub),
     /// Add learners, which run the services but do not vote, or voters.
@@ -161,13 +161,13 @@ impl Cluster {
             Sub::Remove(ids) => ids.remove(),
             Sub::Replace(replace) => replace.run(),
             Sub::Move(members) => members.run(),
-            Sub::Snapshot(leader) => leader.order(AdminCommand::Snapshot),
-            Sub::Suspend(leader) => leader.order(AdminCommand::Suspend),
-            Sub::Resume(leader) => leader.order(AdminCommand::Resume),
+            Sub::Snapshot(leader) => leader.command(AdminCommand::Snapshot),
+            Sub::Suspend(leader) => leader.command(AdminCommand::Suspend),
+            Sub::Resume(leader) => leader.command(AdminCommand::Resume),
             Sub::Transfer(transfer) => transfer.run(),
-            Sub::Shutdown(leader) => leader.order(AdminCommand::Shutdown),
-            Sub::Abort(leader) => leader.order(AdminCommand::Abort),
-            Sub::StandbySnapshot(leader) => leader.order(AdminCommand::StandbySnapshot),
+            Sub::Shutdown(leader) => leader.command(AdminCommand::Shutdown),
+            Sub::Abort(leader) => leader.command(AdminCommand::Abort),
+            Sub::StandbySnapshot(leader) => leader.command(AdminCommand::StandbySnapshot),
             Sub::ReplicateStandbySnapshot(node) => node.give(Member::replicate_standby_snapshot),
             Sub::Validate(node) => node.give(Member::validate_recording_log),
             Sub::Scrub(scrub) => scrub.run(),

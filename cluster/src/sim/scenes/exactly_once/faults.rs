@@ -142,7 +142,7 @@ fn a_transfer_carries_an_offer_over_but_not_a_request() {
     client.offer(Tally::request(2, false, 0));
     client.begin(Tally::request(3, false, 0));
     stage.run_for(5 * MS);
-    let old = stage.order_transfer(None).unwrap();
+    let old = stage.request_transfer(None).unwrap();
     stage.until("it steps down", |it| it.leader() != Some(old));
     stage.mend_wire();
     assert!(!client.has_lost(&mut stage));

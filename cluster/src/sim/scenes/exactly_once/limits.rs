@@ -19,7 +19,7 @@ fn expect_refusal(client: &Puppet, stage: &mut Stage, expected: &str) {
 /// Gives the puppet a new client. The old one is closed, or else dropped without a word.
 fn replace(client: &Puppet, stage: &Stage, closes: bool) {
     let new = ClusterClient::new(context(stage)).unwrap().exactly_once();
-    client.order(move |hand, now| {
+    client.command(move |hand, now| {
         if let Some(old) = hand.client.replace(new).filter(|_| closes) {
             old.close(now);
         }
@@ -39,7 +39,7 @@ fn a_closed_client_frees_its_place_at_once_and_a_vanished_one_keeps_it() {
 /// Gives the puppet a new client without options, and drops the old one without a word.
 fn replace_by_plain(client: &Puppet, context: ClusterContext) {
     let new = ClusterClient::new(context).unwrap();
-    client.order(move |hand, _| hand.client = Some(new));
+    client.command(move |hand, _| hand.client = Some(new));
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn later_sessions_have_the_same_credentials_and_the_principal_survives_a_snapsho
     let client = Puppet::start(&mut stage);
     let own = ClusterClient::new(context(&stage)).unwrap().exactly_once();
     let own = own.with_credentials(Credentials::new(NAME.to_vec()));
-    client.order(|hand, _| hand.client = Some(own));
+    client.command(|hand, _| hand.client = Some(own));
     client.ask(&mut stage, 1, 1);
 
     client.lose_answer_and_restart(&mut stage, 2);

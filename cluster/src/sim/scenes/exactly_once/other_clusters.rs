@@ -63,7 +63,7 @@ fn a_restored_or_new_cluster_takes_no_request_of_the_former_ones_client() {
             assert!(is_named, "{outcome:?}");
         }
         let context = context(&stage);
-        client.order(|hand, _| hand.client = ClusterClient::new(context).ok());
+        client.command(|hand, _| hand.client = ClusterClient::new(context).ok());
         client.begin(Tally::request(4, false, 0));
         let answer = std::iter::repeat_with(|| client.outcome(&mut stage)).find_map(Result::ok);
         let tally = Tally::decode(&answer.unwrap()).unwrap();

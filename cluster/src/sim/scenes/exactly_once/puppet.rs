@@ -2,9 +2,9 @@
 
 use super::*;
 
-type Order = Box<dyn FnOnce(&mut Hand, Now) + Send>;
+type Command = Box<dyn FnOnce(&mut Hand, Now) + Send>;
 
-/// What the test's orders act on.
+/// What the test's commands act on.
 pub(super) struct Hand {
     aeron: Aeron,
     pub(super) client: Option<ClusterClient>,
@@ -14,7 +14,7 @@ pub(super) struct Hand {
 
 /// The test's handle to the client.
 pub(super) struct Puppet {
-    orders: Sender<Order>,
+    commands: Sender<Command>,
     outcomes: Receiver<Result<Vec<u8>, ClusterError>>,
     /// Whether each new leader or session has lost offers.
     losses: Receiver<bool>,
@@ -50,7 +50,7 @@ impl Puppet {
 
     pub(super) fn start_with(stage: &mut Stage, context: ClusterContext) -> Self {
         let client = ClusterClient::new(context.clone()).unwrap().exactly_once();
-        let (orders, outcomes, losses) = (channel::<Order>(), channel(), channel());
+        let (commands, outcomes, losses) = (channel::<Command>(), channel(), channel());
         stage.start_client(context, |aeron, _| {
             let mut hand = Hand {
                 aeron,
@@ -60,8 +60,8 @@ impl Puppet {
             agent("puppet", move |cycle| {
                 let (now, mut work) = (cycle.now, 0);
                 cycle.wake.at(now.mono_ns + MS as i64);
-                while let Ok(order) = orders.1.try_recv() {
-                    order(&mut hand, now);
+                while let Ok(command) = commands.1.try_recv() {
+                    command(&mut hand, now);
                     work += 1;
                 }
                 let listens = now.mono_ns >= hand.deaf_until_ns;
@@ -79,26 +79,26 @@ impl Puppet {
             })
         });
         Self {
-            orders: orders.0,
+            commands: commands.0,
             outcomes: outcomes.1,
             losses: losses.1,
         }
     }
 
-    pub(super) fn order(&self, order: impl FnOnce(&mut Hand, Now) + Send + 'static) {
-        self.orders.send(Box::new(order)).unwrap();
+    pub(super) fn command(&self, command: impl FnOnce(&mut Hand, Now) + Send + 'static) {
+        self.commands.send(Box::new(command)).unwrap();
     }
 
     pub(super) fn stop_polling_for(&self, ns: u64) {
-        self.order(move |hand, now| hand.deaf_until_ns = now.mono_ns + ns.cast_signed());
+        self.command(move |hand, now| hand.deaf_until_ns = now.mono_ns + ns.cast_signed());
     }
 
     pub(super) fn begin(&self, request: Vec<u8>) {
-        self.order(move |hand, now| hand.client.as_mut().unwrap().begin(&request, now));
+        self.command(move |hand, now| hand.client.as_mut().unwrap().begin(&request, now));
     }
 
     pub(super) fn offer(&self, message: Vec<u8>) {
-        self.order(move |hand, now| {
+        self.command(move |hand, now| {
             hand.client.as_mut().unwrap().offer(&message, now).unwrap();
         });
     }
@@ -116,13 +116,13 @@ impl Puppet {
     /// Has a request answered, throws the answer away, and then does not poll for `ns`.
     pub(super) fn lose_answer_and_pause(&self, stage: &mut Stage, id: i64, ns: u64) {
         self.begin(Tally::request(id, false, 0));
-        self.order(|hand, now| {
+        self.command(|hand, now| {
             let client = hand.client.as_mut().unwrap();
             assert_eq!(client.poll(&hand.aeron, now, |_| {}).unwrap(), None);
         });
         self.stop_polling_for(ns);
         stage.run_for(20 * MS);
-        self.order(|hand, now| {
+        self.command(|hand, now| {
             let session = hand.client.as_mut().unwrap().session().unwrap();
             assert_eq!(session.poll(now, |_| {}).unwrap(), 1);
         });

@@ -32,7 +32,7 @@ fn trade_through_faults(start_members: fn(&mut Stage)) -> Report {
 
     exchange.stage.settle();
     exchange.begin_burst();
-    let former = exchange.stage.order_transfer(None);
+    let former = exchange.stage.request_transfer(None);
     exchange.await_fills();
     assert_ne!(Some(exchange.stage.settle()), former);
 

@@ -103,7 +103,7 @@ impl Stream {
         // The leader refuses a successor that has only just joined, and whose service is still behind.
         stage.pass(20 * MS);
         let to = to.map(|step| (stage.leader().unwrap() + step) as i32 % 3);
-        stage.order_transfer(to).unwrap();
+        stage.request_transfer(to).unwrap();
         self.await_progress(stage, leaders + 1);
     }
 
@@ -184,7 +184,7 @@ fn a_client_reports_possible_loss_when_the_leader_is_killed() {
         let (mut stage, stream) = Stream::start(Stage::new(7), true);
         let leader = stage.leader().unwrap();
         if is_announced {
-            stage.order_transfer(None).unwrap();
+            stage.request_transfer(None).unwrap();
             stage.run_for(15 * MS);
         }
         stage.kill(leader);
@@ -220,7 +220,7 @@ fn a_session_does_not_carry_over_a_request_that_is_resent() {
     for _ in 0..4 {
         let enough = answered.get() + 100;
         stage.until("it is answered", |_| answered.get() >= enough);
-        let before = stage.order_transfer(None);
+        let before = stage.request_transfer(None);
         stage.until("another leads", |it| ![None, before].contains(&it.leader()));
     }
 }

@@ -97,7 +97,7 @@ fn a_request_is_applied_once_if_a_service_stalls_beyond_a_planned_change_of_lead
 type Ending = fn(&mut Stage, usize);
 
 fn transfer(stage: &mut Stage, _leader: usize) {
-    stage.order_transfer(None).unwrap();
+    stage.request_transfer(None).unwrap();
 }
 
 /// Changes the leader while its service is stalled. Returns the fixture, the client's count of

@@ -182,12 +182,12 @@ fn begin_long_snapshot() -> (Stage, usize, Shared) {
     stage.log_channel = "aeron:udp?term-length=4m";
     stage.set = |settings| {
         set_timeout(settings);
-        settings.cluster.parts.snapshot_rate = Bytes(256 << 10);
+        settings.cluster.components.snapshot_rate = Bytes(256 << 10);
     };
     let (leader, unsent) = (stage.start_all(), stage.start_streamer());
     unsent.add(1);
     stage.until("it is applied", |stage| stage.count() == 1);
-    stage.order_snapshot().unwrap();
+    stage.request_snapshot().unwrap();
     trickle(&mut stage, &unsent, SECOND_NS / 2);
     (stage, leader, unsent)
 }

@@ -11,14 +11,14 @@ fn the_entry_before_a_snapshot_that_was_never_committed_stays_in_force() {
     let unsent = stage.start_streamer();
     stage.run_for(500 * MS);
     stage.set_links(former, Act::Cut);
-    assert_eq!(stage.order_snapshot(), Some(former));
+    assert_eq!(stage.request_snapshot(), Some(former));
     stage.until("only another member leads", |stage| {
         let mut leads = |member| stage.shown(member).is_some_and(|it| it.is_leader());
         !leads(former) && ALL.into_iter().any(leads)
     });
     stage.set_links(former, Act::Heal);
     stage.settle();
-    stage.order_transfer(Some(former as i32));
+    stage.request_transfer(Some(former as i32));
     stage.run_for(500 * MS);
     assert_eq!(stage.settle(), former);
     unsent.add(1);

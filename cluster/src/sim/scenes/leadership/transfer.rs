@@ -42,7 +42,7 @@ fn the_target_of_a_transfer_leads_within_ten_milliseconds() {
             let before = cluster.observer.leader().unwrap();
             let to = (before + 1) % members;
             let named = i32::try_from(to).ok();
-            assert_eq!(cluster.observer.order_transfer(named), Some(before));
+            assert_eq!(cluster.observer.request_transfer(named), Some(before));
             let (leader, took_ns) = next_leader(&mut cluster);
             assert_eq!(leader, to);
             assert!(took_ns < 10 * MS, "seed {seed}: {took_ns} ns");

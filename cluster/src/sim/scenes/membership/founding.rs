@@ -221,7 +221,9 @@ fn a_founder_serves_once_a_second_of_three_members_votes_and_names_the_third() {
     stage.await_leader();
     stage.restart(0);
     assert_awaits(&mut stage, "1 2");
-    stage.until("a snapshot is ordered", |it| it.order_snapshot().is_some());
+    stage.until("a snapshot is requested", |it| {
+        it.request_snapshot().is_some()
+    });
     stage.until("it is taken", |it| it.state(0).snapshots == 1);
 
     block_log(&mut stage, &[2]);

@@ -140,9 +140,9 @@ fn a_transfer_to_a_member_that_replays_is_refused_without_a_pause() {
     let slow = Slow::restart(&mut stage, (leader + 1) % 3);
     let (messages, elections) = (Messages::capture(), stage.elections());
     stage.calls.longest_ns.set(0);
-    // The first order comes just after the election, when no work is old yet.
+    // The first command comes just after the election, when no work is old yet.
     for _ in 0..3 {
-        stage.order_transfer(Some(slow.at as i32)).unwrap();
+        stage.request_transfer(Some(slow.at as i32)).unwrap();
         stage.call(1);
         stage.run_for(SECOND_NS);
         assert_eq!(stage.elections(), elections);
@@ -163,7 +163,7 @@ fn a_leader_chooses_a_successor_that_has_caught_up() {
         if is_stopping {
             stage.terminate(leader);
         } else {
-            stage.order_transfer(None).unwrap();
+            stage.request_transfer(None).unwrap();
         }
         stage.until("another leads", |it| {
             it.leader().is_some_and(|it| it != leader)
@@ -177,7 +177,7 @@ fn a_leader_stops_although_no_other_member_has_caught_up() {
     let (mut stage, leader) = stage_with_log();
     let slow = [1, 2].map(|offset| Slow::restart(&mut stage, (leader + offset) % 3));
     let elections = stage.elections();
-    stage.order_transfer(None).unwrap();
+    stage.request_transfer(None).unwrap();
     stage.run_for(SECOND_NS / 2);
     assert_eq!(stage.elections(), elections);
     stage.terminate(leader);

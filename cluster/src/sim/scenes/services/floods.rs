@@ -84,7 +84,7 @@ impl Flood {
 #[test]
 fn a_snapshot_is_taken_under_a_flood() {
     let mut flood = Flood::start();
-    assert_eq!(flood.stage.order_snapshot(), Some(flood.leader));
+    assert_eq!(flood.stage.request_snapshot(), Some(flood.leader));
     flood.until("the snapshot is taken", |flood| {
         flood.stage.counter(flood.leader, type_id::SNAPSHOT_COUNT) == Some(1)
     });

@@ -199,7 +199,9 @@ impl Scene {
     fn snapshot(&mut self) {
         let count = |it: &mut Self| it.shown(0).map(|it| it.snapshots);
         let before = count(self);
-        self.until("a snapshot is ordered", |it| it.order_snapshot().is_some());
+        self.until("a snapshot is requested", |it| {
+            it.request_snapshot().is_some()
+        });
         self.until("it is taken", |it| count(it) > before);
         self.cluster.run_for(SECOND_NS / 2);
     }
@@ -247,7 +249,7 @@ fn a_new_disk_is_compared_with_the_leader_and_keeps_no_wrong_snapshot() {
     scene.cluster.kill(member, 0);
     scene.cluster.wipe(member);
     scene.replay(member, &WRONG, Some(Cause::HistoryDiffers));
-    scene.until("another snapshot", |it| it.order_snapshot().is_some());
+    scene.until("another snapshot", |it| it.request_snapshot().is_some());
     scene.cluster.run_for(SECOND_NS);
     scene.replay(member, &OLD, None);
 }
@@ -407,7 +409,13 @@ fn a_build_without_the_active_version_stops_at_its_entry_and_at_a_later_snapshot
     let (old, new) = (supporting(1..=1), supporting(1..=2));
     let mut scene = Scene::start(3, &new, |_| {});
     let [_, member, _] = scene.roles();
-    assert!(scene.cluster.observer.order(activation_toggle(2)).is_some());
+    assert!(
+        scene
+            .cluster
+            .observer
+            .command(activation_toggle(2))
+            .is_some()
+    );
     scene.await_version(member, 2);
     for _ in ["the entry", "the snapshot"] {
         scene.restart(member, &old);

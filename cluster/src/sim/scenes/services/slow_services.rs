@@ -179,7 +179,7 @@ fn a_batch_is_held_back_by_a_new_leader_and_across_a_snapshot() {
     stage.transfer_to((leader + 1) % 3);
     stage.run_for(200 * MS);
     clients.longest_ns.set(0);
-    assert!(stage.order_snapshot().is_some());
+    assert!(stage.request_snapshot().is_some());
     clients.assert_served(&mut stage, 500 * MS);
     assert_eq!(stage.snapshots((leader + 1) % 3).len(), 1);
 }

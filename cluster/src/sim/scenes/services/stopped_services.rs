@@ -155,14 +155,18 @@ fn a_snapshot_waits_for_a_stopped_service_which_holds_back_the_clients() {
     let terms = of_all(&scene.stage, type_id::LEADERSHIP_TERM_ID);
 
     let applied = scene.stop_service();
-    assert_eq!(scene.stage.order_snapshot(), Some(leader));
+    assert_eq!(scene.stage.request_snapshot(), Some(leader));
     scene.stage.run_for(SECOND_NS);
     let answered = scene.load.answered();
     scene.stage.run_for(SECOND_NS);
     assert_eq!(scene.load.answered(), answered, "the window has no end");
     let taken = of_all(&scene.stage, type_id::SNAPSHOT_COUNT);
     assert_eq!(taken, ALL.map(|member| Some(i64::from(member != leader))));
-    assert_ne!(toggle(&scene.stage), Some(NEUTRAL), "the order ended early");
+    assert_ne!(
+        toggle(&scene.stage),
+        Some(NEUTRAL),
+        "the command ended early"
+    );
 
     scene.continue_service(applied);
     scene.load.await_more(&mut scene.stage, MESSAGES);

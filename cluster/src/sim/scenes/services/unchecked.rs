@@ -76,7 +76,7 @@ fn start(unchecked: &[usize]) -> Stage {
 fn a_transfer_to_an_unchecked_member_is_refused() {
     for (unchecked, to) in [(&[0][..], Some(0)), (&[0, 1], Some(0)), (&[0, 1], None)] {
         let mut stage = start(unchecked);
-        stage.order_transfer(to).unwrap();
+        stage.request_transfer(to).unwrap();
         stage.pass(SECOND_NS);
         assert_eq!(stage.leader(), Some(2));
         assert_eq!(stage.counter(2, TRANSFER_OBSTACLE), Some(3));
@@ -86,7 +86,7 @@ fn a_transfer_to_an_unchecked_member_is_refused() {
 #[test]
 fn a_transfer_a_graceful_stop_and_an_election_choose_the_checked_member() {
     let ends: [fn(&mut Stage); 3] = [
-        |it| assert_eq!(it.order_transfer(None), Some(2)),
+        |it| assert_eq!(it.request_transfer(None), Some(2)),
         |it| it.terminate(2),
         |it| it.kill(2),
     ];

@@ -94,7 +94,7 @@ fn an_install_restarts_with_another_snapshot_or_another_leader() {
 
     scene.break_after(MOST);
     let next = scene.others[1];
-    scene.stage.order_transfer(Some(next as i32));
+    scene.stage.request_transfer(Some(next as i32));
     scene.stage.await_lead_of(next);
     assert!(scene.heal() > SNAPSHOT);
 }

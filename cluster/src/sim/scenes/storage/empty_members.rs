@@ -68,7 +68,7 @@ impl Case {
         }
         let leader = stage.start_all();
         stage.call(3);
-        order(&stage, leader, activation_toggle(2));
+        command(&stage, leader, activation_toggle(2));
         stage.await_counter(leader, type_id::CLUSTER_CONTROL_TOGGLE, NEUTRAL);
         if self.has_snapshot {
             stage.snapshot(&ALL);
@@ -167,7 +167,7 @@ fn an_empty_member_joins_although_every_copy_of_the_snapshot_is_damaged() {
 fn a_new_learner_starts_from_the_snapshot() {
     let mut stage = RosterStage::founded(1, &ALL);
     stage.call(3);
-    stage.until("it is ordered", |it| it.order_snapshot().is_some());
+    stage.until("it is requested", |it| it.request_snapshot().is_some());
     stage.pass(SECOND_NS / 5);
     stage.call(3);
     let messages = Messages::capture();

@@ -98,7 +98,9 @@ fn interrupt_snapshot(stream_id: i32) -> (Stage, usize, Recording) {
     stage.call(5);
     stage.snapshot(&ALL);
     stage.call(5);
-    stage.until("a snapshot is ordered", |it| it.order_snapshot().is_some());
+    stage.until("a snapshot is requested", |it| {
+        it.request_snapshot().is_some()
+    });
     stage.step_until("the recording exists", |stage| {
         stage.leaks(member).iter().any(|it| it.ends_with(&part))
     });
@@ -496,7 +498,7 @@ fn a_member_deletes_the_unfinished_snapshot_of_a_service_on_another_stream() {
         builder.add_service_as(&of_service, 0, service)
     });
     stage.run_for(SECOND_NS);
-    assert_eq!(stage.order_snapshot(), Some(leader));
+    assert_eq!(stage.request_snapshot(), Some(leader));
     stage.step_until("the recording is listed", |it| listed(it, member) == 1);
     kill_now(&mut stage, member);
     assert_eq!(stage.leaks(member), ["recording 1 of stream 106"]);

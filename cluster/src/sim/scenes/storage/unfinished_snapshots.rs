@@ -96,7 +96,7 @@ fn stage(seed: u64, set: fn(&mut NodeSettings)) -> Stage {
 
 fn begin(stage: &mut Stage, way: Way, members: &[usize]) {
     hold(way);
-    stage.until("it is ordered", |it| it.order_snapshot().is_some());
+    stage.until("it is requested", |it| it.request_snapshot().is_some());
     await_begin(stage, members);
 }
 
@@ -133,7 +133,7 @@ fn finish(stage: &mut Stage) {
 const DISRUPTIONS: [fn(&mut Stage, usize); 7] = [
     |stage, leader| {
         // An automatic snapshot leaves the toggle free like this.
-        order(stage, leader, NEUTRAL);
+        command(stage, leader, NEUTRAL);
         stage.transfer_to((leader + 1) % 3);
     },
     isolate,
@@ -245,7 +245,7 @@ fn a_snapshot_that_an_election_has_abandoned_is_taken_again_whatever_began_it() 
         stage.call(15);
         hold(Way::AtOnce);
         match trigger {
-            0 => _ = stage.order_snapshot().unwrap(),
+            0 => _ = stage.request_snapshot().unwrap(),
             1 => {}
             _ => stage.calls.left.set(1),
         }

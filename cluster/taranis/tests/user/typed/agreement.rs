@@ -252,7 +252,7 @@ fn an_older_consumer_is_compared_with_the_events_that_it_reads() {
     }
     // The record has the old types, which this build lacks.
     let snapshot = taranis_cluster::admin::local::AdminCommand::Snapshot;
-    member(&place).order(snapshot, TIMEOUT).unwrap();
+    member(&place).command(snapshot, TIMEOUT).unwrap();
     drop(client);
     node.stop().unwrap();
     let _node = start_with(&place, Typed::<Other<3>>::default());

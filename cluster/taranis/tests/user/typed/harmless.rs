@@ -175,7 +175,7 @@ impl Drop for Process {
 
 pub fn snapshot(place: &Fixture) -> bool {
     let member = Member::find(&place.shm.join("driver"), None).unwrap();
-    member.order(AdminCommand::Snapshot, TIMEOUT).is_ok()
+    member.command(AdminCommand::Snapshot, TIMEOUT).is_ok()
 }
 
 fn remote(place: &Fixture) -> Remote {
@@ -212,8 +212,8 @@ fn a_snapshot_that_has_ended_the_process_is_left_out_by_every_later_one() {
     let first = Process::start(&project, &place, "first.log");
     set_cost(&place, Cost::FatalCheck);
     let member = Member::find(&place.shm.join("driver"), None).unwrap();
-    // The order has no answer, and is withdrawn if the member is slow to take it.
-    first.await_death(|| _ = member.order(AdminCommand::Snapshot, Duration::from_secs(1)));
+    // The command has no answer, and is withdrawn if the member is slow to take it.
+    first.await_death(|| _ = member.command(AdminCommand::Snapshot, Duration::from_secs(1)));
     for log in ["second.log", "third.log"] {
         let _process = Process::start(&project, &place, log);
         wait_for("the snapshot is left out", || {

@@ -74,7 +74,7 @@ fn record(place: &Fixture, length: usize) {
     };
     pay(0);
     member(place)
-        .order(AdminCommand::Snapshot, TIMEOUT)
+        .command(AdminCommand::Snapshot, TIMEOUT)
         .unwrap();
     [0, 0, 5, 0].into_iter().for_each(pay);
     drop(cluster);

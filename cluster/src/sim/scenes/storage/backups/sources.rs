@@ -90,7 +90,7 @@ fn a_backup_whose_copy_stands_still_reports_its_lag() {
 fn the_backup_of_an_idle_or_suspended_cluster_stays_healthy_even_without_one_member() {
     let (mut stage, leader) = backed_up(from_leader);
     stage.kill((leader + 1) % 3);
-    order(&stage, leader, SUSPEND);
+    command(&stage, leader, SUSPEND);
     for _ in 0..60 {
         stage.pass(SECOND_NS);
         let health = health(&stage);

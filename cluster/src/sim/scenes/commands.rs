@@ -3,23 +3,27 @@
 use taranis_transport::counters::type_id::{CLUSTER_CONTROL_TOGGLE, CONSENSUS_MODULE_STATE};
 
 use super::*;
-use crate::module::{ORDER_OUTCOME, OrderOutcome};
+use crate::module::{COMMAND_OUTCOME, CommandOutcome};
 
 /// `SUSPEND` is also the value of the module state that results from it.
 #[test]
 fn a_suspension_is_pending_until_it_is_committed() {
     let (mut stage, leader) = Stage::new(1).started();
     stage.snapshot(&[leader]);
-    let outcome = |stage: &Stage| stage.counter(leader, ORDER_OUTCOME).map(OrderOutcome::of);
-    stage.until("it is done", |it| outcome(it) == Some(OrderOutcome::Done));
+    let outcome = |stage: &Stage| {
+        stage
+            .counter(leader, COMMAND_OUTCOME)
+            .map(CommandOutcome::of)
+    };
+    stage.until("it is done", |it| outcome(it) == Some(CommandOutcome::Done));
 
     stage.set_wire(|_| Fate::Lose);
     assert!(health::control_toggle(&stage, leader).compare_and_set(NEUTRAL, SUSPEND));
     stage.await_counter(leader, CONSENSUS_MODULE_STATE, SUSPEND);
     stage.run_for(30_000_000);
-    assert_eq!(outcome(&stage), Some(OrderOutcome::Pending));
+    assert_eq!(outcome(&stage), Some(CommandOutcome::Pending));
     stage.mend_wire();
-    stage.until("it is done", |it| outcome(it) == Some(OrderOutcome::Done));
+    stage.until("it is done", |it| outcome(it) == Some(CommandOutcome::Done));
 }
 
 #[test]
@@ -33,9 +37,9 @@ fn a_snapshot_that_began_before_a_snapshot_command_does_not_complete_it() {
     stage.call(1);
     let answered = stage.committed(leader);
     assert_eq!(stage.snapshots(leader), [0; 0], "it is complete already");
-    stage.order_snapshot().unwrap();
+    stage.request_snapshot().unwrap();
     stage.await_counter(leader, CLUSTER_CONTROL_TOGGLE, NEUTRAL);
     let taken = stage.snapshots(leader);
     let are_both = matches!(taken[..], [first, second] if (first..second).contains(&answered));
-    assert!(are_both, "{taken:?}, ordered at {answered}");
+    assert!(are_both, "{taken:?}, requested at {answered}");
 }

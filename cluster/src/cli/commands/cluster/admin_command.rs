@@ -59,13 +59,13 @@ impl Activate {
 
 impl LeaderTarget {
     /// Sends a cluster-wide admin command to the leader, and prints the result.
-    pub(super) fn order(self, order: AdminCommand) -> Result<ExitCode, NodeError> {
+    pub(super) fn command(self, command: AdminCommand) -> Result<ExitCode, NodeError> {
         let Self { local, remote } = self;
         if !remote.is_used(&local.node)? {
-            return local.give(|leader, timeout| leader.order_with_progress(order, timeout));
+            return local.give(|leader, timeout| leader.command_with_progress(command, timeout));
         }
         let mut remote = remote.connect(local.node.cluster_id)?;
-        local.print(&remote.order(order, local.node.timeout())?)
+        local.print(&remote.command(command, local.node.timeout())?)
     }
 }
 
@@ -73,10 +73,10 @@ impl CommandTarget {
     /// Runs an admin command on the node, and prints the result.
     pub(super) fn give<T: AsRef<str>>(
         self,
-        order: impl FnOnce(&Member, Duration) -> Result<T, OperatorError>,
+        command: impl FnOnce(&Member, Duration) -> Result<T, OperatorError>,
     ) -> Result<ExitCode, NodeError> {
         let member = Member::find(&self.node.dir()?, self.node.cluster_id)?;
-        self.print(order(&member, self.node.timeout())?.as_ref())
+        self.print(command(&member, self.node.timeout())?.as_ref())
     }
 
     fn print(&self, done: &str) -> Result<ExitCode, NodeError> {

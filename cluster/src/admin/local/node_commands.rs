@@ -7,7 +7,7 @@ use taranis_runtime::clock::Now;
 use taranis_transport::counters::type_id::NODE_CONTROL_TOGGLE;
 
 use super::{ACTIVE, Member, NEUTRAL, error::OperatorError, wait};
-use crate::module::{NodeToggle, OrderOutcome, VALIDATION_OUTCOME};
+use crate::module::{CommandOutcome, NodeToggle, VALIDATION_OUTCOME};
 
 impl Member {
     /// Makes the node invalidate the snapshots that are missing from its archive, and returns a
@@ -17,10 +17,10 @@ impl Member {
     /// Fails if the consensus module is not `ACTIVE`, if another command is in progress, or if the
     /// validation fails or takes longer than `timeout`.
     pub fn validate_recording_log(&self, timeout: Duration) -> Result<&'static str, OperatorError> {
-        let order = ("VALIDATE_RECORDING_LOG", NodeToggle::ValidateRecordingLog);
-        let has_logged_error = self.order_node(order, timeout)?;
-        if OrderOutcome::of(self.view.value(VALIDATION_OUTCOME)) == OrderOutcome::Failed {
-            return Err(OperatorError::Failed { order: order.0 });
+        let command = ("VALIDATE_RECORDING_LOG", NodeToggle::ValidateRecordingLog);
+        let has_logged_error = self.command_node(command, timeout)?;
+        if CommandOutcome::of(self.view.value(VALIDATION_OUTCOME)) == CommandOutcome::Failed {
+            return Err(OperatorError::Failed { command: command.0 });
         }
         Ok(if has_logged_error {
             "the recording log is validated; run `taranis cluster errors` for the findings"
@@ -39,36 +39,36 @@ impl Member {
         &self,
         timeout: Duration,
     ) -> Result<&'static str, OperatorError> {
-        let order = "REPLICATE_STANDBY_SNAPSHOT";
+        let command = "REPLICATE_STANDBY_SNAPSHOT";
         let before = self.view.snapshots();
         let has_logged_error =
-            self.order_node((order, NodeToggle::ReplicateStandbySnapshot), timeout)?;
+            self.command_node((command, NodeToggle::ReplicateStandbySnapshot), timeout)?;
         match (self.view.snapshots() > before, has_logged_error) {
             (true, _) => Ok("the node has a new snapshot"),
             (false, false) => {
                 Ok("the node has copied nothing: no standby snapshot is newer than its own")
             }
-            (false, true) => Err(OperatorError::Failed { order }),
+            (false, true) => Err(OperatorError::Failed { command }),
         }
     }
 
     /// Sets the node's control toggle and waits for the command to finish. Returns whether the node
     /// logged an error meanwhile.
-    fn order_node(
+    fn command_node(
         &self,
-        (order, toggle): (&'static str, NodeToggle),
+        (command, toggle): (&'static str, NodeToggle),
         timeout: Duration,
     ) -> Result<bool, OperatorError> {
-        self.check_state(order, ACTIVE)?;
+        self.check_state(command, ACTIVE)?;
         let errors = self.view.errors();
         self.view
-            .set_toggle(order, NODE_CONTROL_TOGGLE, NEUTRAL, toggle as i64)?;
+            .set_toggle(command, NODE_CONTROL_TOGGLE, NEUTRAL, toggle as i64)?;
         let began_ns = Now::read().mono_ns;
         while self.view.value(NODE_CONTROL_TOGGLE) == toggle as i64 {
-            wait(order, began_ns, timeout)?;
+            wait(command, began_ns, timeout)?;
         }
         if self.view.value(NODE_CONTROL_TOGGLE) == NodeToggle::Inactive as i64 {
-            return Err(OperatorError::Failed { order });
+            return Err(OperatorError::Failed { command });
         }
         Ok(self.view.errors() > errors)
     }
