@@ -117,7 +117,7 @@ impl Supervisor {
     /// load of a snapshot, and if the driver's directory has been removed.
     ///
     /// ```no_run
-    /// # use taranis_cluster::{auction::Auction, node::{NodeError, NodeSettings, Supervisor}};
+    /// # use taranis_cluster::{demo::auction::Auction, node::{NodeError, NodeSettings, Supervisor}};
     /// # fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     /// let reason = Supervisor::new()?.run(|builder| {
     ///     let builder = builder.with_member(settings, Auction::new())?;

@@ -2,8 +2,10 @@
 
 use taranis_runtime::sim::{HostId, Settings, Simulation};
 
-use super::{configs::machine_of, error::SimError, observer::Observer};
-use crate::node::{NodeBuilder, NodeError, NodeSettings, simulated::Machine};
+use super::{configs::machine_of, observer::Observer};
+use crate::node::simulated::Machine;
+#[cfg(test)]
+use crate::node::{NodeBuilder, NodeError, NodeSettings};
 
 /// Simulated machines, and an observer of the members that run on them.
 pub(crate) struct SimCluster {
@@ -23,19 +25,6 @@ impl SimCluster {
             simulation,
             observer,
         }
-    }
-
-    /// Starts a member whose components `add` adds, and observes it.
-    pub(crate) fn try_start(
-        &mut self,
-        at: usize,
-        settings: &NodeSettings,
-        add: impl FnOnce(&mut NodeBuilder) -> Result<(), NodeError>,
-    ) -> Result<(), SimError> {
-        self.machines[at].start(&mut self.simulation, settings, add)?;
-        let names = self.simulation.names(self.host(at));
-        self.observer.on_start(at, &names);
-        Ok(())
     }
 
     pub(crate) fn host(&self, at: usize) -> HostId {
@@ -83,6 +72,19 @@ impl SimCluster {
         // The role counter stands in for those of the service, because every member has one.
         let role = taranis_transport::counters::type_id::CLUSTER_NODE_ROLE;
         Self::named("node", world, count, Observer::of_counter(count, role))
+    }
+
+    /// Starts a member whose components `add` adds, and observes it.
+    pub(crate) fn try_start(
+        &mut self,
+        at: usize,
+        settings: &NodeSettings,
+        add: impl FnOnce(&mut NodeBuilder) -> Result<(), NodeError>,
+    ) -> Result<(), super::SimError> {
+        self.machines[at].start(&mut self.simulation, settings, add)?;
+        let names = self.simulation.names(self.host(at));
+        self.observer.on_start(at, &names);
+        Ok(())
     }
 
     /// Starts a complete member with one service.

@@ -50,8 +50,8 @@ fn no_product_code_leaves_the_access_of_other_users_to_the_umask() {
     assert_eq!(found, [""; 0]);
 }
 
-/// The code that reads only files of the kernel, and what serves only tests.
-const UNLIMITED_READERS: [&str; 13] = [
+/// The code that reads only files of the kernel or the logs of its own child processes, and what serves only tests.
+const UNLIMITED_READERS: [&str; 15] = [
     "/process_watch.rs",
     "/huge_pages.rs",
     "/group/timing.rs",
@@ -60,8 +60,10 @@ const UNLIMITED_READERS: [&str; 13] = [
     "/uring/probe.rs",
     "/io/setup/mod.rs",
     "/checks/host.rs",
+    "/demo/nodes/mod.rs",
+    "/local_node.rs",
+    "/sim/scenes/",
     "/testing/",
-    "/testkit/",
     "/tests.rs",
     "/test_driver.rs",
     "/suggestions.rs",

@@ -102,7 +102,7 @@ fn disguised_receiver<'a>(function: &Function<'a>) -> Option<&'a str> {
 const ENVIRONMENT: &str = "transport/src/driver/conductor/context.rs";
 
 /// Returns the types with methods in too many files. An `impl` block, or a disguised method outside
-/// the test kit, belongs to the nearest type of its name.
+/// test code, belongs to the nearest type of its name.
 fn spread_types(texts: &[(String, String)]) -> Vec<String> {
     let lines = || {
         texts
@@ -178,8 +178,12 @@ fn no_type_has_methods_in_more_than_three_files() {
     }
 }
 
+/// The parts of `cluster/src` that run tests.
+const TEST_FOLDERS: [&str; 5] = ["demo/", "model_test/", "sim/", "testing/", "test_driver.rs"];
+
 fn is_test_code(file: &str) -> bool {
-    file.contains("tests") || file.contains("/testkit/")
+    let is_in = |folder: &&str| file.starts_with(&format!("cluster/src/{folder}"));
+    file.contains("tests") || TEST_FOLDERS.iter().any(is_in)
 }
 
 /// Clippy's limit, which counts a tuple as one.
@@ -216,8 +220,7 @@ fn tuples_hide_no_parameters() {
 }
 
 /// The folders of `cluster/src`. Each may use only those before it.
-const LAYERS: [&str; 14] = [
-    "command_line",
+const LAYERS: [&str; 17] = [
     "consensus",
     "storage",
     "archive_ops",
@@ -225,12 +228,16 @@ const LAYERS: [&str; 14] = [
     "service",
     "module",
     "backup",
-    "operator",
     "admin",
     "node",
-    "tools",
-    "testkit",
+    "client/connection",
+    "replay",
+    "testing",
     "program",
+    "demo",
+    "model_test",
+    "sim",
+    "cli",
 ];
 
 /// Returns the first names of the paths at the start of `text`, which may be a list in braces.
@@ -262,7 +269,8 @@ fn uses_of_later_layers(name: &str, text: &str) -> Vec<String> {
     let Some((layer, rest)) = name.split_once('/').filter(|it| it.0 != "bin") else {
         return Vec::new();
     };
-    let Some(level) = LAYERS.iter().position(|it| *it == layer) else {
+    let holds_file = |layer: &&str| name.starts_with(&format!("{layer}/"));
+    let Some(level) = LAYERS.iter().rposition(holds_file) else {
         return vec![format!("{layer} is not a layer")];
     };
     if rest.contains("tests") {
@@ -284,6 +292,11 @@ fn uses_of_later_layers(name: &str, text: &str) -> Vec<String> {
         .flat_map(|root| code.split(root.as_str()).skip(1));
     let is_allowed = |used: &&str| *used == "NOTICE" || LAYERS[..=level].contains(used);
     let later = paths.flat_map(first_names).filter(|used| !is_allowed(used));
+    // A layer within another's folder is recognised by its last name.
+    let nested = LAYERS[level + 1..].iter().copied().filter(|layer| {
+        (layer.split_once('/')).is_some_and(|(_, inner)| code.contains(&format!("{inner}::")))
+    });
+    let later = later.chain(nested);
     later.map(|used| format!("{name} uses {used}")).collect()
 }
 
@@ -299,9 +312,11 @@ fn a_layer_of_the_cluster_uses_only_those_before_it() {
         2
     );
     assert_eq!(
-        count("client/a.rs", "use super::node; pub use crate::tools::A;"),
+        count("client/a.rs", "use super::node; pub use crate::cli::A;"),
         0
     );
+    assert_eq!(count("client/connection/a.rs", "use crate::node::A;"), 0);
+    assert_eq!(count("node/a.rs", "use crate::client::connection::A;"), 1);
     assert_eq!(count("extra/mod.rs", ""), 1);
     let found: Vec<_> = sources("cluster")
         .iter()

@@ -17,6 +17,6 @@ use crate::{node::NodeError, program::CliOutput};
 const CLI: CliOutput = CliOutput("taranis");
 
 /// Returns the error for a flag with an invalid value.
-pub fn refused(text: String) -> NodeError {
+pub(crate) fn refused(text: String) -> NodeError {
     NodeError::contradiction(text)
 }

@@ -15,7 +15,7 @@ const VALUES: [&str; 5] = ["1", "aa", "1,10.0.0.1", "0=10.0.0.1:1", ""];
 fn sources(path: &Path) -> Vec<PathBuf> {
     let name = path.file_name().unwrap().to_str().unwrap();
     match fs::read_dir(path) {
-        _ if name.contains("test") || name == "suggestions.rs" => Vec::new(),
+        _ if name.contains("test") || ["scenes", "suggestions.rs"].contains(&name) => Vec::new(),
         Ok(entries) => entries
             .flat_map(|it| sources(&it.unwrap().path()))
             .collect(),
