@@ -18,7 +18,6 @@
 //!
 //! | Folder | Purpose |
 //! |---|---|
-//! | `command_line` | Formats the output of commands. |
 //! | `consensus` | The protocol's messages and state machines, without I/O. |
 //! | `storage` | The files in a node's cluster directory. |
 //! | `archive_ops` | Records, copies and deletes through the local archive. |
@@ -26,11 +25,19 @@
 //! | `service` | Feeds the committed log to a service. |
 //! | `module` | The consensus module, which runs the protocol on real streams and files. |
 //! | `backup` | Copies a running cluster. Members can be started from the copy. |
-//! | `operator`, `admin` | Inspects and commands a local member; does that for remote tools. |
-//! | `node` | Runs a driver, an archive, a consensus module and services as agents of one process, on their own threads or in the caller's loop. |
-//! | `tools` | The remote tool, the reader of a recorded log, and the offline commands that read a node's settings. |
-//! | `testkit` | [`testing`], [`replay`], the simulator, the model test and the demo. |
-//! | `program` | The `main` of a program that runs a member, with the feature `main`. |
+//! | `admin` | Inspects and commands a member, for a caller on its machine or for the remote tool. |
+//! | `node` | Runs a driver, an archive, a consensus module and services as agents of one process: on their own threads, in the caller's loop, or on a simulated machine. |
+//! | `client/connection` | The client that starts a media driver if none runs. |
+//! | `replay` | Reads a recorded log, and runs a service over it. |
+//! | `testing` | The test kit for users' services. |
+//! | `program` | The `main` of a program that runs a member. It needs the feature `main`. |
+//! | `demo` | `taranis demo`, and the auction service. |
+//! | `model_test` | Randomised tests of the state machines in `consensus`. |
+//! | `sim` | The simulator behind `taranis sim`: plans of faults, scenes and checks. |
+//! | `cli` | The command `taranis`. |
+//!
+//! The demo, the model test, the simulator and the subcommands need the feature `cli`, which no
+//! application enables.
 //!
 //! An application implements [`ClusteredService`](service::ClusteredService), so start there. The
 //! function [`node::run_member`] runs the service as a cluster member, and [`client`] connects to
@@ -69,7 +76,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! The crate `taranis` has complete example programs. `src/testkit/auction` is the service that is built
+//! The crate `taranis` has complete example programs. `src/demo/auction` is the service that is built
 //! into the `taranis` command.
 #![forbid(unsafe_code)]
 

@@ -23,7 +23,7 @@
 //! | `tasks/` | Effects that take more than one duty cycle, one per file |
 //! | `component`, `components`, `events`, `control` | The interface of a component; their one list; how they inform each other |
 //! | `member_list`, `files`, `faults`, `channels` | Resources that components and tasks share |
-//! | `wake` | When the member needs a duty cycle |
+//! | `wake` | When the member needs a duty cycle, or a *slow tick*, which also does the housekeeping |
 //! | `log/` | The log's streams, reading it, a follower's lag, and retention |
 //! | `peers/` | The streams to other members and backups, and the cluster identity |
 //! | `sessions/`, `reads/` | Clients: their sessions, messages and queries |

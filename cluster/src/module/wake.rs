@@ -1,4 +1,6 @@
 //! Computes when a member needs its next duty cycle.
+//!
+//! A *slow tick* is a duty cycle in which the consensus module also does its housekeeping.
 
 use taranis_runtime::{
     clock::Now,

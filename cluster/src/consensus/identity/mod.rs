@@ -1,6 +1,9 @@
 //! The identity of a cluster: a random number that distinguishes its members, archives and backups
 //! from those of any other cluster (09 §19.4 I).
 //!
+//! A member's *claim* is what it has stored about the identity, and an *introduction* is the message in
+//! which it tells the others.
+//!
 //! | File | Contents |
 //! |---|---|
 //! | `agreement` | The protocol by which members agree on one identity, as a pure state machine |

@@ -2,7 +2,7 @@
 //! 09 §19.4 D).
 //!
 //! Such a member may have forgotten votes that it cast and log data that it acknowledged. It must
-//! not act as if it had never voted or acknowledged anything.
+//! not act as if it had never voted or acknowledged anything. A member that is not impaired is *whole*.
 
 use super::{
     common::Recovered,

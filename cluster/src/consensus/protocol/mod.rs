@@ -12,6 +12,10 @@
 //! inputs. `CLOSED` is a state like any other: the same function drives an established term until
 //! an input starts a new election.
 //!
+//! A member's *promise* is the highest term in which it has voted, been a candidate or followed a leader.
+//! It takes no part in lower terms. A leader's *gate* opens once a quorum has written its term to disk,
+//! and until then it commits nothing new.
+//!
 //! | File | Contents |
 //! |---|---|
 //! | `state.rs` `edges.rs` `turn.rs` | The 18 states, the legal transitions, and the function that performs a transition |

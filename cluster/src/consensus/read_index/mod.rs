@@ -9,6 +9,9 @@
 //!     │◄───── Grant(nonce, index) ┤ with a quorum of echoes        │
 //! ```
 //!
+//! A *round* is a leader's request to confirm its term, an *echo* is a voter's confirmation, and a *grant*
+//! carries the resulting read index.
+//!
 //! A leader asks itself without a message. Time decides only when a lost message is replaced, so
 //! safety depends on no clock. The consensus module and the model tests run the same code.
 //!

@@ -3,6 +3,9 @@
 //! The roster is not in the log. Each member stores its own copy, and adopts any newer one. The
 //! leader changes one voter at a time, so that the majorities of neighbouring rosters overlap.
 //!
+//! A roster's *stamp* is its term and version, which say which of two rosters is newer. An *incarnation*
+//! is a random number that a node draws when it has lost its votes or its roster.
+//!
 //! ```text
 //!   operator ── Change ──► leader ── stores ──► roster.dat ──► election (voters, learners)
 //!                            │ Roster ▲ Hello

@@ -1,4 +1,4 @@
-//! The graceful shutdown of a leader's process.
+//! A *departure*, which is the graceful shutdown of a leader's process.
 //!
 //! The leader transfers its leadership before any agent is closed. Its services therefore answer
 //! every committed message, and no client has to send one again.

@@ -1,4 +1,5 @@
 //! Decides whether a leader delays a purge for members that still need the data (09 §19.4 S).
+//! Such a delay is a *hold*.
 //!
 //! A member delays a purge while it is alive and lacks a part of the log. A member that has asked
 //! for a snapshot counts as alive until it has loaded one, because it restarts to do that and sends

@@ -9,8 +9,8 @@
 //! | In a service's output stream | [`output`]: the same range from any member that has the same hash after it |
 //! | In a snapshot, or in a range of the log that no member supplies | [`snapshot`]: a member's snapshot from that position on, or else a new one |
 //!
-//! A member that cannot replay its log stays out of elections, so that the others can elect one of
-//! themselves. It keeps its log, and goes on answering their queries.
+//! A member that cannot replay its log *abstains*: it stays out of elections, so that the others can elect
+//! one of themselves. It keeps its log, and goes on answering their queries.
 
 mod cut;
 mod frames;
