@@ -8,7 +8,7 @@
 //!     ║                     │             ╠══► other members, which report their recorded position
 //!     ║                     │             ╚══► service, up to the quorum's commit position
 //!     ║                     ▼                     ║
-//!     ║      election, quorum, rules: the         ║
+//!     ║      protocol, quorum, rules: the         ║
 //!     ║      core, without clock, socket or file  ║
 //!     ╚◄═════════════════ egress ═════════════════╝
 //! ```
@@ -18,7 +18,6 @@
 //!
 //! | Folder | Purpose |
 //! |---|---|
-//! | `command_line` | Formats the output of commands. |
 //! | `consensus` | The protocol's messages and state machines, without I/O. |
 //! | `storage` | The files in a node's cluster directory. |
 //! | `archive_ops` | Records, copies and deletes through the local archive. |
@@ -26,15 +25,23 @@
 //! | `service` | Feeds the committed log to a service. |
 //! | `module` | The consensus module, which runs the protocol on real streams and files. |
 //! | `backup` | Copies a running cluster. Members can be started from the copy. |
-//! | `operator`, `admin` | Inspects and commands a local member; does that for remote tools. |
-//! | `node` | Runs a driver, an archive, a consensus module and services as agents of one process, on their own threads or in the caller's loop. |
-//! | `tools` | The remote tool, the reader of a recorded log, and the offline commands that read a node's settings. |
-//! | `testkit` | [`testing`], [`replay`], the simulator, the model test and the demo. |
-//! | `program` | The `main` of a program that runs a member, with the feature `main`. |
+//! | `admin` | Inspects and commands a member, for a caller on its machine or for the remote tool. |
+//! | `node` | Runs a driver, an archive, a consensus module and services as agents of one process: on their own threads, in the caller's loop, or on a simulated machine. |
+//! | `client/connection` | The client that starts a media driver if none runs. |
+//! | `replay` | Reads a recorded log, and runs a service over it. |
+//! | `testing` | The test kit for users' services. |
+//! | `program` | The `main` of a program that runs a member. It needs the feature `main`. |
+//! | `demo` | `taranis demo`, and the auction service. |
+//! | `model_test` | Randomised tests of the state machines in `consensus`. |
+//! | `sim` | The simulator behind `taranis sim`: plans of faults, scenes and checks. |
+//! | `cli` | The command `taranis`. |
+//!
+//! The demo, the model test, the simulator and the subcommands need the feature `cli`, which no
+//! application enables.
 //!
 //! An application implements [`ClusteredService`](service::ClusteredService), so start there. The
 //! function [`node::run_member`] runs the service as a cluster member, and [`client`] connects to
-//! the cluster. To study the consensus protocol, read [`rules`], then `election`,
+//! the cluster. To study the consensus protocol, read [`rules`], then [`protocol`],
 //! `term_history` and [`module`].
 //!
 //! ```no_run
@@ -69,54 +76,41 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! The crate `taranis` has complete example programs. `src/testkit/auction` is the service that is built
+//! The crate `taranis` has complete example programs. `src/demo/auction` is the service that is built
 //! into the `taranis` command.
 #![forbid(unsafe_code)]
 
 pub mod admin;
 mod archive_ops;
 pub mod backup;
+pub mod cli;
 pub mod client;
-pub mod command_line;
 mod consensus;
+#[cfg(feature = "cli")]
+pub mod demo;
+#[cfg(feature = "cli")]
+pub mod model_test;
 pub mod module;
 pub mod node;
-pub mod operator;
 #[cfg(feature = "main")]
 pub mod program;
+pub mod replay;
 pub mod service;
+#[cfg(feature = "cli")]
+pub mod sim;
 mod storage;
-mod testkit;
-pub mod tools;
+#[cfg(test)]
+mod test_driver;
+pub mod testing;
+
 pub use archive_ops::snapshot;
-pub use consensus::codecs;
-pub use consensus::diverged;
-pub use consensus::election;
-pub use consensus::evidence;
-pub use consensus::members;
-pub use consensus::output;
-pub use consensus::proposed;
-pub use consensus::quorum;
-pub use consensus::recorded;
-pub use consensus::rules;
-pub use consensus::term_history;
+pub use consensus::{
+    codecs, diverged, evidence, members, output, proposed, protocol, quorum, recorded, rules,
+    term_history,
+};
 #[cfg(feature = "main")]
 pub use program::Program;
-pub use storage::mark;
-pub use storage::recording_log;
-pub use testkit::auction;
-pub use testkit::demo;
-pub use testkit::echo;
-pub use testkit::local_node;
-pub use testkit::model_test;
-pub use testkit::replay;
-pub use testkit::sim;
-pub use testkit::testing;
-
-/// Connects a client with one call, which starts a media driver if none runs.
-pub mod connection {
-    pub use crate::tools::connection::{ClientDriver, ClusterConnection, client_of};
-}
+pub use storage::{mark, recording_log};
 
 /// The `tracing` target for events that are not errors but that an operator should see, such as a
 /// change of leader, a wait for another member, or a retry. Its events have the level `info`.

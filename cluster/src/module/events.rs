@@ -6,7 +6,7 @@ use taranis_runtime::sbe::Message;
 
 use super::{
     commands::{
-        activation::VersionsMessage, outcome::OrderOutcome, termination::TerminationMessage,
+        activation::VersionsMessage, outcome::CommandOutcome, termination::TerminationMessage,
     },
     membership::{change_requests::Request, roster::RosterEvent},
     peers::backups::Proof,
@@ -16,19 +16,17 @@ use super::{
 };
 use crate::{
     archive_ops::offer::BackupInfo,
-    consensus::codecs::repair::LogQuery,
-    consensus::election::To,
     consensus::{
         codecs::{
-            digest::ServiceDigest, log::ClusterActionRequest, roster::ChangeVerdict,
-            transfer::GetReady,
+            digest::ServiceDigest, log::ClusterActionRequest, repair::LogQuery,
+            roster::ChangeVerdict, transfer::GetReady,
         },
-        election::{Effect, ExecutorInput},
         evidence::Rank,
         lateness::{
             CopyFailure, Lateness, LeaderRefusal, MemberState, Probe, Resignation, SentPosition,
         },
         output::OutputSourceQuery,
+        protocol::{Effect, ExecutorInput, To},
         read_index::ReadMessage,
     },
     storage::recording_log::At,
@@ -105,10 +103,10 @@ pub(crate) enum Event {
     /// The snapshot at this position is complete or has failed.
     SnapshotEnded {
         log_position: i64,
-        outcome: OrderOutcome,
+        outcome: CommandOutcome,
     },
     /// The snapshot that an operator's command asked for is complete or has failed.
-    OrderedSnapshotEnded(OrderOutcome),
+    RequestedSnapshotEnded(CommandOutcome),
     /// The recording log names a new snapshot.
     SnapshotStored,
     /// The archive lacks a snapshot that the recording log named.

@@ -13,7 +13,7 @@
 //!
 //! The numbers are the default stream ids. Start with [`ConsensusModule`], the agent. Then read
 //! `member`, which contains the duty cycle and drives the election, and `components`, which lists
-//! everything else that it runs. The state machine in `crate::consensus::election` makes every
+//! everything else that it runs. The state machine in `crate::consensus::protocol` makes every
 //! decision on which safety depends. This module manages the streams, recordings and files.
 //!
 //! | Files | Contents |
@@ -23,7 +23,7 @@
 //! | `tasks/` | Effects that take more than one duty cycle, one per file |
 //! | `component`, `components`, `events`, `control` | The interface of a component; their one list; how they inform each other |
 //! | `member_list`, `files`, `faults`, `channels` | Resources that components and tasks share |
-//! | `wake` | When the member needs a duty cycle |
+//! | `wake` | When the member needs a duty cycle, or a *slow tick*, which also does the housekeeping |
 //! | `log/` | The log's streams, reading it, a follower's lag, and retention |
 //! | `peers/` | The streams to other members and backups, and the cluster identity |
 //! | `sessions/`, `reads/` | Clients: their sessions, messages and queries |
@@ -74,7 +74,7 @@ pub use agent::ConsensusModule;
 pub(crate) use agent::NEEDS_RESTART;
 pub(crate) use commands::activation::{ACTIVATION_REFUSAL, toggle_of as activation_toggle};
 pub(crate) use commands::node_control::NodeToggle;
-pub(crate) use commands::outcome::{ORDER_OUTCOME, OrderOutcome, VALIDATION_OUTCOME};
+pub(crate) use commands::outcome::{COMMAND_OUTCOME, CommandOutcome, VALIDATION_OUTCOME};
 pub use context::ModuleContext;
 pub use context::SERVICES_MAX;
 pub(crate) use embedding::Embedding;

@@ -11,15 +11,13 @@ use clap::Args;
 use taranis_runtime::config::system_environment;
 
 use crate::{
-    command_line::{OutputError, number},
+    admin::output::OutputError,
     node::{NodeError, NodeSettings},
+    program::number,
+    replay::{Event, EventKind, RecordedLog, Replay, text::describe},
     service::{
         ClusteredService, Output,
         typed::{MessageKind, TypedService},
-    },
-    testkit::{
-        replay::{Event, EventKind, RecordedLog, Replay},
-        testing::comparison::describe,
     },
 };
 

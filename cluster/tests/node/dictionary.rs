@@ -4,9 +4,9 @@
 use std::{collections::BTreeMap, env, error::Error, path::Path, thread};
 
 use taranis_cluster::{
+    admin::local::{AdminCommand, Member, OperatorError},
     client::{BlockingClient, ClusterClient, ClusterContext},
     node::{Flag, Invoked, NodeBuilder, NodeError, NodeSettings, Process},
-    operator::{AdminCommand, Member, OperatorError},
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
 };
 use taranis_runtime::{invoker::CycleStatus, signals, testing::FreshDir};
@@ -131,7 +131,7 @@ fn a_dictionary_answers_stops_on_sigterm_and_has_its_words_after_a_restart() {
         // The service does not support snapshots, so the request must fail. After a restart it
         // replays the log from the start, so nothing is lost.
         let member = Member::find(Path::new(&place.driver_dir()), None).unwrap();
-        let refused = member.order(AdminCommand::Snapshot, TIMEOUT);
+        let refused = member.command(AdminCommand::Snapshot, TIMEOUT);
         assert!(matches!(refused, Err(OperatorError::SnapshotFailed)));
         signals::terminate(&mut node).unwrap();
         let output = node.wait_with_output().unwrap();

@@ -8,8 +8,8 @@ use std::{
 };
 
 use taranis_cluster::{
+    admin::local::{AdminCommand, ErrorLogs, Member},
     node::{NodeBuilder, NodeError, Supervisor},
-    operator::{AdminCommand, ErrorLogs, Member},
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
 };
 use taranis_runtime::{
@@ -142,7 +142,7 @@ impl Directories {
         let directories = Self::new("loads");
         let (_, ended) = directories.supervise(on_error, 1, |member| {
             for _ in 0..2 {
-                member.order(AdminCommand::Snapshot, TIMEOUT).unwrap();
+                member.command(AdminCommand::Snapshot, TIMEOUT).unwrap();
             }
         });
         ended.unwrap();

@@ -9,8 +9,8 @@
 //! | In a service's output stream | [`output`]: the same range from any member that has the same hash after it |
 //! | In a snapshot, or in a range of the log that no member supplies | [`snapshot`]: a member's snapshot from that position on, or else a new one |
 //!
-//! A member that cannot replay its log stays out of elections, so that the others can elect one of
-//! themselves. It keeps its log, and goes on answering their queries.
+//! A member that cannot replay its log *abstains*: it stays out of elections, so that the others can elect
+//! one of themselves. It keeps its log, and goes on answering their queries.
 
 mod cut;
 mod frames;
@@ -52,7 +52,7 @@ use crate::{
     archive_ops::link::{LogShape, RecordingInfo},
     consensus::{
         codecs::repair::LogBytes,
-        election::{ExecutorInput, State},
+        protocol::{ExecutorInput, State},
     },
     storage::recording_log::{At, RecordingLog, SnapshotSet},
 };
@@ -310,7 +310,7 @@ impl Component for Repair {
             .link
             .as_ref()
             .is_some_and(RepairLink::has_input)
-            || Validation::is_ordered(needs)
+            || Validation::is_requested(needs)
     }
 
     fn poll(&mut self, needs: &mut RepairNeeds<'_>) -> Result<usize, ModuleError> {

@@ -5,8 +5,8 @@ use std::path::Path;
 use crate::{
     archive_ops::link::RecordingInfo,
     consensus::{
-        election::{NodeStateEntry, Outcome, Ticket},
         proposed::TermProposed,
+        protocol::{NodeStateEntry, Outcome, Ticket},
         roster::Past,
     },
     module::{error::ModuleError, faults::Faults, files::ModuleFiles},
@@ -241,7 +241,7 @@ mod tests {
         LogReset::begin(&mut files, 0);
         LogReset::forget(&mut files);
         assert_eq!(files.missing.kept_log().unwrap().entries.len(), 2);
-        assert_eq!(files.log.recordings_before(i64::MAX), []);
+        assert_eq!(files.log.recordings_before(i64::MAX), [0; 0]);
         assert_eq!(files.log.snapshots(1), []);
     }
 }

@@ -10,7 +10,7 @@ use taranis::{
     replay::{Comparison, RecordedLog},
     typed::{Client, Consumer, Context, Data, Gateway, Service, Typed, encode},
 };
-use taranis_cluster::operator::{AdminCommand, Condition, Member};
+use taranis_cluster::admin::local::{AdminCommand, Condition, Member};
 use taranis_runtime::{
     mem::RegionMapper,
     testing::{TIMEOUT, until, wait_for},
@@ -74,7 +74,7 @@ fn record(place: &Fixture, length: usize) {
     };
     pay(0);
     member(place)
-        .order(AdminCommand::Snapshot, TIMEOUT)
+        .command(AdminCommand::Snapshot, TIMEOUT)
         .unwrap();
     [0, 0, 5, 0].into_iter().for_each(pay);
     drop(cluster);

@@ -1,0 +1,39 @@
+//! An election message in transit: its plain values, without the proofs that were needed to build
+//! it.
+
+use super::message::{
+    AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
+    RequestVote, StopCatchup, Vote,
+};
+
+/// A message in transit: its plain values, without the proofs that it was built from.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Packet {
+    CanvassPosition(CanvassPosition),
+    RequestVote(RequestVote),
+    Vote(Vote),
+    NewLeadershipTerm(NewLeadershipTerm),
+    AppendPosition(AppendPosition),
+    CommitPosition(CommitPosition),
+    CatchupPosition(CatchupPosition),
+    StopCatchup(StopCatchup),
+}
+
+impl Packet {
+    /// Returns the greatest term in the message.
+    pub(super) fn term(&self) -> i64 {
+        match self {
+            Self::CanvassPosition(it) => it.log_leadership_term_id.max(it.leadership_term_id),
+            Self::RequestVote(it) => it.log_leadership_term_id.max(it.candidate_term_id),
+            Self::Vote(it) => it.log_leadership_term_id.max(it.candidate_term_id),
+            Self::NewLeadershipTerm(it) => it
+                .log_leadership_term_id
+                .max(it.next_leadership_term_id)
+                .max(it.leadership_term_id),
+            Self::AppendPosition(it) => it.leadership_term_id,
+            Self::CommitPosition(it) => it.leadership_term_id,
+            Self::CatchupPosition(it) => it.leadership_term_id,
+            Self::StopCatchup(it) => it.leadership_term_id,
+        }
+    }
+}

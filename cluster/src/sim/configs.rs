@@ -1,0 +1,93 @@
+//! The settings of the simulator's processes: those that it shares with the test kit, and its own.
+
+use std::path::Path;
+
+use taranis_runtime::config::{Bytes, Nanos};
+use taranis_transport::cnc::Lengths;
+
+pub(super) use crate::node::simulated::configs::*;
+use crate::{
+    client::ClusterContext,
+    node::{
+        Members, NodeSettings, ThreadingMode, encryption::EncryptionSection,
+        settings::production::ProductionNode,
+    },
+};
+
+/// The directory of a production member's settings, which is on another disk.
+pub(super) const CONFIG_DIR: &str = "/etc/taranis";
+const NEW_LEADER_TIMEOUT: Nanos = Nanos(30_000_000_000);
+/// The longest UDP payload on a network with an MTU of 1,280 bytes, and the drivers' MTU for it.
+pub(super) const SMALL_DATAGRAM: usize = 1_252;
+pub(super) const SMALL_MTU: Bytes = Bytes(1_184);
+
+/// Returns the layout of every driver's CnC file, for use before the file exists.
+pub(super) fn cnc_lengths() -> Lengths {
+    let values = driver().driver.counters_buffer_length.0;
+    Lengths {
+        counters_values: usize::try_from(values).unwrap_or(usize::MAX),
+        ..Lengths::default()
+    }
+}
+
+/// Like [`members`], with the machines' hostnames instead of their addresses.
+pub(super) fn named_members(count: usize) -> Members {
+    members_at(count, |machine, port| format!("node{}:{port}", machine - 1))
+}
+
+/// Returns the settings of a member that neither syncs nor has frame checksums, so that a power failure
+/// leaves the most for recovery to do. Plans and scenes turn them on.
+pub(super) fn node(
+    members: &Members,
+    member: usize,
+    threading_mode: ThreadingMode,
+) -> NodeSettings {
+    let mut settings = node_with_default_storage(members, member, threading_mode);
+    let storage = &mut settings.archive.storage;
+    (storage.file_sync_level, storage.record_checksum) = (0, None);
+    settings
+}
+
+/// Returns the settings that `init-config --production` writes for a member. They differ only in the
+/// buffers, and in the threads, keys, passwords and size of the disk, which a simulated machine provides in
+/// its own way.
+pub(super) fn production(members: &Members, member: usize) -> NodeSettings {
+    let node = ProductionNode {
+        members,
+        data_dir: DATA_DIR,
+        metrics_port: 9_404,
+    };
+    let (mut settings, path) = (
+        NodeSettings::default(),
+        Path::new(CONFIG_DIR).join("node.toml"),
+    );
+    let faults = settings.take_toml(&path, "node.toml", &node.member_settings(member, "", ""));
+    assert!(
+        faults.is_empty(),
+        "the generated settings are invalid: {faults:?}"
+    );
+    settings.admin.users = None;
+    settings.output.retention_percent = 0;
+    settings.encryption = EncryptionSection::default();
+    settings.archive.storage.segment_file_length = SEGMENT;
+    settings.cluster.context.ingress_channel = "aeron:udp?term-length=64k".to_owned();
+    settings.cluster.context.log_channel = "aeron:udp?term-length=256k".to_owned();
+    with_small_driver(settings)
+}
+
+/// Returns the client's settings for connecting to the cluster.
+pub(super) fn client(members: &Members) -> ClusterContext {
+    let endpoints: Vec<_> = members
+        .iter()
+        .map(|member| format!("{}={}", member.id, member.ingress))
+        .collect();
+    ClusterContext {
+        ingress_channel: "aeron:udp?term-length=64k".to_owned(),
+        ingress_endpoints: endpoints.join(","),
+        egress_channel: format!("aeron:udp?endpoint={}|term-length=64k", endpoint(CLIENT, 0)),
+        message_timeout: NEW_LEADER_TIMEOUT,
+        new_leader_timeout: Some(NEW_LEADER_TIMEOUT),
+        client_name: "bidder".to_owned(),
+        ..ClusterContext::default()
+    }
+}

@@ -1,0 +1,55 @@
+//! The error type for the failures that a simulation run can detect.
+
+use taranis_runtime::sim::NotReached;
+
+use crate::{
+    client::ClusterError,
+    node::{NodeError, simulated::StartError},
+};
+
+/// The reason why a simulation run failed. Running the same seed again reproduces the failure.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SimError {
+    /// A member or the client's driver failed to start.
+    #[error("{process} failed to start: {cause}")]
+    Start {
+        /// The name of the process.
+        process: String,
+        /// The error that prevented the start.
+        cause: NodeError,
+    },
+    /// An expected condition was not reached before the timeout.
+    #[error("timed out waiting for {what}: {cause}; {shown}")]
+    InVain {
+        /// The condition that the run was waiting for.
+        what: &'static str,
+        /// The simulator's report of the timeout.
+        cause: NotReached,
+        /// The members' counters and the errors that agents had reported.
+        shown: String,
+    },
+    /// A process exited although the scenario had not killed it.
+    #[error("{process} exited unexpectedly: {faults}")]
+    Ended {
+        /// The name of the process.
+        process: String,
+        /// All errors that agents had reported so far.
+        faults: String,
+    },
+    /// The client's cluster session failed.
+    #[error("the client failed: {0}")]
+    Client(#[from] ClusterError),
+    /// An agent, or the run itself, panicked.
+    #[error("panicked: {0}")]
+    Panicked(String),
+    /// One or more invariants were violated. Each string describes one violation.
+    #[error("{}", .0.join("\n"))]
+    Broken(Vec<String>),
+}
+
+impl From<StartError> for SimError {
+    fn from(StartError { process, cause }: StartError) -> Self {
+        Self::Start { process, cause }
+    }
+}

@@ -1,0 +1,45 @@
+//! The deterministic simulation behind `taranis sim`. It runs a complete cluster and its clients on one
+//! thread, in virtual time, from one seed (09 §20).
+//!
+//! ```text
+//!   seed ─► Plan ─► Scenario ─ faults ─► nodes: driver, archive, consensus module, service
+//!                     ▲                  clients: Bidder, exactly-once client, gateway, consumer
+//!                     ├── ClientEvent: events from the Bidder
+//!                     └── Observer: reads all members' counters after each round ──► Rules
+//! ```
+//!
+//! A seed draws a plan: the shape of the cluster, its features, and faults that overlap. The scenario
+//! injects them, heals everything, restarts all members, and checks that they agree.
+//!
+//! The processes are built from the same components as `taranis node`. Each member's service is
+//! wrapped in [`TimerWorkload`], a workload in which client messages also cause timers and
+//! messages from the services to the cluster.
+//!
+//! The seed also determines delays, packet loss, the order of duty cycles, and the fate of writes in
+//! flight. The simulation uses no real sockets, files or clocks. Start with [`run`].
+
+mod attacker;
+mod bug;
+mod checks;
+mod cluster;
+mod configs;
+pub mod coverage;
+mod delayed;
+mod encryption;
+mod error;
+mod machine;
+mod observer;
+mod options;
+pub mod plan;
+mod roster;
+pub mod scenario;
+#[cfg(test)]
+mod scenes;
+mod stray;
+mod workloads;
+
+pub use bug::Bug;
+pub use error::SimError;
+pub use options::Options;
+pub use scenario::{Outcome, run, run_planted};
+pub use workloads::timer_workload::{TimerWorkload, TimerWorkloadCounters, TimerWorkloadState};
