@@ -17,6 +17,7 @@
 //! | [`mod@file`] | Ordered, asynchronous writes to the file |
 //! | [`setup`] | Opening or creating the file at startup |
 //! | [`recover`], [`walk`], [`repair`] | Recovery of stop positions after a crash: the decision rule, the frame scan and the repair |
+//! | `damage` | Descriptions of damaged ranges, for their repair from another copy |
 //! | `last_run` | The settings that the last run has written with |
 //! | `losses` | Detection of data lost in a power failure |
 //! | `mapped_note` | The note that pages may have been written before their data |
@@ -30,6 +31,7 @@
 pub(crate) mod checked_end;
 mod compaction;
 pub(crate) mod coverage;
+pub(crate) mod damage;
 pub mod edit;
 pub mod file;
 pub mod index;

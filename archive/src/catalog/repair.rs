@@ -11,6 +11,7 @@ use taranis_runtime::io::{Disk, Entry};
 use super::{
     checked_end::{CheckedEnd, Findings, Writes},
     coverage::{self, Names},
+    damage::{RecoveredEnd, describe_range},
     index::Catalog,
     layout::FILE_NAME,
     losses::{Loss, end_before, end_of_stopped, path_of, written_until_ms},
@@ -22,7 +23,6 @@ use super::{
 use crate::{
     checksum::Checksum,
     codecs::RecordingState,
-    conductor::inspector::{describe_range, link::RecoveredEnd},
     context::TornTail,
     io_failure::{is_damage, is_full},
     recorder::{Evidence, ahead},

@@ -311,6 +311,15 @@ fn a_layer_of_the_cluster_uses_only_those_before_it() {
     assert_eq!(found, [""; 0]);
 }
 
+#[test]
+fn the_catalog_of_the_archive_does_not_use_its_conductor() {
+    let mut files = sources("archive");
+    files.retain(|(name, _)| name.starts_with("archive/src/catalog/"));
+    assert!(files.len() > 10, "{}", files.len());
+    files.retain(|(_, text)| text.contains("conductor::"));
+    assert_eq!(files.iter().map(|it| &it.0).collect::<Vec<_>>(), [""; 0]);
+}
+
 /// The number of files that a folder may have beside its `mod.rs`, `lib.rs` or `main.rs`.
 const FILES_PER_FOLDER: usize = 20;
 

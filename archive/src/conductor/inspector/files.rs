@@ -2,10 +2,12 @@
 
 use std::ops::Range;
 
-use super::link::Damage;
 use crate::{
-    catalog::{Catalog, Recording, recover::run_tag},
-    checksum::Checksum,
+    catalog::{
+        Catalog, Recording,
+        damage::{Damage, describe_range, format_of},
+        recover::run_tag,
+    },
     conductor::{recordings::recorders::Recorders, segments::Segments},
     context::{Context, output_alias},
     sums::{CHUNK, PAGE, SECTOR, SumAtomics},
@@ -126,21 +128,6 @@ impl Files<'_> {
     }
 }
 
-/// Describes a range of a recording whose replays expect Aeron's `checksum` in the frames.
-pub(crate) fn describe_range(
-    recording: &Recording,
-    range: Range<i64>,
-    checksum: Option<Checksum>,
-) -> Damage {
-    Damage {
-        recording_id: recording.id,
-        range,
-        run: run_tag(recording),
-        format: format_of(recording, checksum),
-        is_output: output_alias(&recording.original_channel).is_some(),
-    }
-}
-
 impl Extent<'_> {
     pub(super) fn clip(&self, range: Range<i64>) -> Option<Range<i64>> {
         Some(range.start.max(self.range.start)..range.end.min(self.range.end))
@@ -156,24 +143,4 @@ impl Extent<'_> {
             .next_base(self.recording.segment_base(start));
         Some(start..end.min(segment_end).min((start & -CHUNK) + CHUNK))
     }
-}
-
-/// Hashes what the frames of two copies must have in common. Their session id fields may differ,
-/// unless a replay expects Aeron's `checksum` there. The alias tells output streams apart.
-fn format_of(recording: &Recording, checksum: Option<Checksum>) -> i32 {
-    let (shape, checksum) = (
-        recording.geometry.shape(),
-        checksum.map_or(-1, |it| it as i32),
-    );
-    let format = [
-        shape.initial_term_id(),
-        shape.term_length(),
-        recording.stream_id,
-        checksum,
-    ];
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(format.map(i32::to_le_bytes).as_flattened());
-    let alias = output_alias(&recording.original_channel);
-    hasher.update(alias.unwrap_or_default().as_bytes());
-    hasher.finalize().cast_signed()
 }

@@ -5,39 +5,12 @@ use std::ops::Range;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 
-use crate::worker::Presence;
+use crate::{
+    catalog::damage::{Damage, RecoveredEnd},
+    worker::Presence,
+};
 
 const QUEUE_LENGTH: usize = 32;
-
-/// A damaged range of a recording.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Damage {
-    /// The recording id.
-    pub recording_id: i64,
-    /// The positions. They are whole sectors, except at the recording's start and end.
-    pub range: Range<i64>,
-    /// A value that changes when the recording is extended.
-    pub run: i64,
-    /// A hash of what two copies must have in common for one to take bytes from the other.
-    pub format: i32,
-    /// Whether the recording is a clustered service's output stream.
-    pub is_output: bool,
-}
-
-/// What the archive's recovery knows about the end of a recording.
-#[derive(Clone, Debug)]
-pub struct RecoveredEnd {
-    /// The recording id.
-    pub recording_id: i64,
-    /// A position before which no power failure has torn the recording.
-    pub certain_end: i64,
-    /// Whether the archive has had to assume a power failure that may have torn later data.
-    pub may_be_torn: bool,
-    /// Whether the recording may have been longer.
-    pub is_uncertain: bool,
-    /// The tail whose checksums were computed from the data, and therefore cannot show damage.
-    pub unverified: Option<Damage>,
-}
 
 /// A request to the archive. Except for a `Write` or a `Save`, its range lies within one aligned block of 64 KiB.
 #[derive(Debug)]

@@ -30,7 +30,6 @@ use taranis_runtime::{
 };
 
 pub(super) use self::files::Files;
-pub(crate) use self::files::describe_range;
 use self::{
     counters::Counters,
     damage::DamageSet,
@@ -42,11 +41,12 @@ use self::{
 };
 pub use self::{
     counters::IntegrityCounter,
-    link::{Damage, End, RecoveredEnd, RepairLink, Report, Request},
+    link::{End, RepairLink, Report, Request},
     place::SCRUB_FILE,
     scrub::ScrubSettings,
 };
 use super::{health::Health, services::Services};
+pub use crate::catalog::damage::{Damage, RecoveredEnd};
 use crate::sums::{self, CHUNK, SECTOR, SectorReader, Verdict};
 
 /// The interval at which a job that cannot start yet is tried again.
