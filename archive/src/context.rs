@@ -132,16 +132,6 @@ impl Setting for TornTail {
     }
 }
 
-impl WriteMode {
-    /// Returns the access mode with which segment files are opened.
-    pub fn access(self) -> FileAccess {
-        match self {
-            Self::Auto | Self::Buffered => FileAccess::Buffered,
-            Self::Direct => FileAccess::Direct,
-        }
-    }
-}
-
 impl Context {
     /// Returns all conflicts between settings. The result is empty if there are none.
     pub fn check(&self) -> Vec<ConfigError> {
@@ -156,8 +146,7 @@ impl Context {
         errors
     }
 
-    /// Checks that these settings allow
-    /// [mapped recording](crate::conductor::ArchiveSetup::with_mapped_recording).
+    /// Checks that these settings allow mapped recording.
     ///
     /// # Errors
     /// Fails unless `file_sync_level` is 0 and `write_mode` is not direct.
@@ -182,12 +171,12 @@ impl Context {
     }
 
     /// Returns the durability that a write of recorded data must reach to be complete.
-    pub fn durability(&self) -> Durability {
+    pub(crate) fn durability(&self) -> Durability {
         durability(self.file_sync_level)
     }
 
     /// Returns the durability that a write to the catalog must reach to be complete.
-    pub fn catalog_durability(&self) -> Durability {
+    pub(crate) fn catalog_durability(&self) -> Durability {
         durability(self.catalog_sync_level())
     }
 
@@ -213,6 +202,14 @@ fn durability(sync_level: u32) -> Durability {
     match sync_level {
         0 => Durability::Taken,
         _ => Durability::OnDisk,
+    }
+}
+
+/// Returns the access mode with which segment files are opened.
+pub fn file_access(mode: WriteMode) -> FileAccess {
+    match mode {
+        WriteMode::Auto | WriteMode::Buffered => FileAccess::Buffered,
+        WriteMode::Direct => FileAccess::Direct,
     }
 }
 

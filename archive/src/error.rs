@@ -44,7 +44,7 @@ pub enum ErrorCode {
 
 impl ErrorCode {
     /// All error codes, in numeric order.
-    pub const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::Generic,
         Self::ActiveListing,
         Self::ActiveRecording,
@@ -73,29 +73,6 @@ impl ErrorCode {
     pub const fn relevant_id(self) -> i64 {
         self as i64
     }
-
-    /// Returns Aeron's name for this code.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Generic => "GENERIC",
-            Self::ActiveListing => "ACTIVE_LISTING",
-            Self::ActiveRecording => "ACTIVE_RECORDING",
-            Self::ActiveSubscription => "ACTIVE_SUBSCRIPTION",
-            Self::UnknownSubscription => "UNKNOWN_SUBSCRIPTION",
-            Self::UnknownRecording => "UNKNOWN_RECORDING",
-            Self::UnknownReplay => "UNKNOWN_REPLAY",
-            Self::MaxReplays => "MAX_REPLAYS",
-            Self::MaxRecordings => "MAX_RECORDINGS",
-            Self::InvalidExtension => "INVALID_EXTENSION",
-            Self::AuthenticationRejected => "AUTHENTICATION_REJECTED",
-            Self::StorageSpace => "STORAGE_SPACE",
-            Self::UnknownReplication => "UNKNOWN_REPLICATION",
-            Self::UnauthorisedAction => "UNAUTHORISED_ACTION",
-            Self::ReplicationConnectionFailure => "REPLICATION_CONNECTION_FAILURE",
-            Self::EmptyRecording => "EMPTY_RECORDING",
-            Self::InvalidPosition => "INVALID_POSITION",
-        }
-    }
 }
 
 #[cfg(test)]
@@ -111,6 +88,5 @@ mod tests {
         }
         assert_eq!(ErrorCode::of(17), None);
         assert_eq!(ErrorCode::of(-1), None);
-        assert_eq!(ErrorCode::StorageSpace.name(), "STORAGE_SPACE");
     }
 }

@@ -4,10 +4,11 @@
 use std::{path::Path, task::Poll};
 
 use taranis_runtime::{
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{BlockingOp, Completion, File, FileAccess, FileOps, Outcome, Ticket},
     mem::Region,
 };
+use taranis_transport::log::Places as _;
 
 use crate::{
     catalog::Recording,
@@ -64,13 +65,15 @@ impl FrameCheck {
     /// an error message if the file could not be read.
     pub(crate) fn turn(&mut self, cycle: &mut Cycle<'_>) -> Option<Result<bool, String>> {
         match &mut self.state {
-            State::Open(ticket @ None) => *ticket = cycle.blocking_ops.ask(self.open.clone()).ok(),
+            State::Open(ticket @ None) => {
+                *ticket = cycle.blocking_ops().ask(self.open.clone()).ok()
+            }
             State::Read(file, ticket @ None) => {
                 let span = self.buffer.span(0, HEADER);
                 let span = span.expect("the buffer has a header's length");
                 let base = self.recording.segment_base(self.position);
                 let at = (self.position - base).cast_unsigned();
-                *ticket = cycle.files.read(*file, span, at).ok();
+                *ticket = cycle.files().read(*file, span, at).ok();
             }
             State::Open(Some(_)) | State::Read(_, Some(_)) => {}
             State::Over(verdict) => {
@@ -84,7 +87,7 @@ impl FrameCheck {
                     if read.is_ok() && sector.first_damage().is_some() {
                         *verdict = Ok(true);
                     }
-                    sector.close(cycle.files);
+                    sector.close(cycle.files());
                     self.sector = None;
                 }
                 return Some(verdict.clone());

@@ -24,9 +24,9 @@ use taranis_runtime::io::{BlockingOp, Durability, Entry, FileAccess, Opening};
 use taranis_transport::log::{Shape, shape::BadTermLength};
 
 /// The minimum segment file length, 64 KiB.
-pub const SEGMENT_LENGTH_MIN: u32 = 64 * 1024;
+pub(crate) const SEGMENT_LENGTH_MIN: u32 = 64 * 1024;
 /// The maximum segment file length, 1 GiB.
-pub const SEGMENT_LENGTH_MAX: u32 = 1024 * 1024 * 1024;
+pub(crate) const SEGMENT_LENGTH_MAX: u32 = 1024 * 1024 * 1024;
 
 /// The term and segment file dimensions of a recording, which map stream positions to segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl Geometry {
     ///
     /// # Errors
     /// Fails like [`Self::new`].
-    pub fn of_new_recording(shape: Shape, configured: i32) -> Result<Self, BadGeometry> {
+    pub(crate) fn of_new_recording(shape: Shape, configured: i32) -> Result<Self, BadGeometry> {
         Self::new(shape, configured.max(shape.term_length()))
     }
 
@@ -130,14 +130,9 @@ impl Geometry {
         base.saturating_add(self.segment_length.into())
     }
 
-    /// Returns the number of bytes from `position` to the end of its segment, which is at least 1.
-    pub fn left_in_segment(&self, start: i64, position: i64) -> i64 {
-        self.next_base(self.base(start, position)) - position
-    }
-
     /// Returns the base positions of the segments that cover `from` to `to`, in ascending order. A
     /// segment that starts exactly at `to` is not included.
-    pub fn bases(&self, start: i64, from: i64, to: i64) -> impl Iterator<Item = i64> {
+    pub(crate) fn bases(&self, start: i64, from: i64, to: i64) -> impl Iterator<Item = i64> {
         let step = i64::from(self.segment_length);
         let mut base = self.base(start, from);
         std::iter::from_fn(move || {
@@ -162,7 +157,7 @@ pub struct SegmentName {
 #[error("{name}: a segment file must be named <recording id>-<non-negative position>.rec")]
 pub struct BadSegmentName {
     /// The file name.
-    pub name: String,
+    pub(crate) name: String,
 }
 
 /// The suffix of segment files.
@@ -217,7 +212,7 @@ impl SegmentName {
     /// Returns the blocking operation that creates this segment in `directory`, at its full length
     /// and with all blocks allocated. It fails if the file exists. The directory entry is synced
     /// only if `durability` requires writes to be synced.
-    pub fn create_in(
+    pub(crate) fn create_in(
         self,
         directory: &Path,
         geometry: &Geometry,
@@ -237,7 +232,7 @@ impl SegmentName {
     }
 
     /// Returns the blocking operation that opens this existing segment in `directory`.
-    pub fn open_in(self, directory: &Path, access: FileAccess) -> BlockingOp {
+    pub(crate) fn open_in(self, directory: &Path, access: FileAccess) -> BlockingOp {
         BlockingOp::OpenFile {
             path: self.path_in(directory),
             access,
@@ -329,8 +324,7 @@ mod tests {
             let place = geometry.place(start, position);
             let (base, offset) = slow_place(start, position, term.into(), segment.into());
             assert_eq!((place.base, place.offset.cast_signed()), (base, offset));
-            let left = geometry.left_in_segment(start, position);
-            assert_eq!(position + left, geometry.next_base(base));
+            assert_eq!(geometry.next_base(base), base + i64::from(segment));
             let bases: Vec<i64> = geometry.bases(start, start, position).collect();
             let expected =
                 (0..).map(|n| start / i64::from(term) * i64::from(term) + n * i64::from(segment));

@@ -13,8 +13,8 @@ use crate::{
 /// An agent's view of the outside world during one duty cycle. It is rebuilt for each duty cycle,
 /// and its fields are public so that they can be borrowed separately.
 ///
-/// `mail` holds what has arrived since the agent's last duty cycle. `net`, `files` and `blocking_ops`
-/// queue operations, which are submitted when the duty cycle ends.
+/// `mail` holds what has arrived since the agent's last duty cycle. `net` queues operations, which
+/// are submitted when the duty cycle ends.
 pub struct Cycle<'a> {
     /// The time at the start of this duty cycle.
     pub now: Now,
@@ -22,20 +22,15 @@ pub struct Cycle<'a> {
     pub mail: &'a mut CompletionQueue,
     /// The submission queue for network sends.
     pub net: &'a mut NetOut,
-    /// The submission queue for reads, writes and syncs of durable files.
-    pub files: &'a mut FileOps,
-    /// The mapper that opens shared memory by path.
-    pub names: &'a RegionMapper,
-    /// The submission queue for blocking operations.
-    pub blocking_ops: &'a mut BlockingOps,
+    pub(crate) files: &'a mut FileOps,
+    pub(crate) names: &'a RegionMapper,
+    pub(crate) blocking_ops: &'a mut BlockingOps,
     /// The agent's random number generator.
     pub rng: &'a mut Rng,
     /// The deadline for the agent's next duty cycle, which the agent can set.
     pub wake: &'a mut Wake,
-    /// The registry of the clients that wake this thread after writing to shared memory.
-    pub waker_registry: &'a WakerRegistry,
-    /// The handle for registering heartbeats that must continue while this thread is stalled.
-    pub heartbeats: &'a Heartbeats,
+    pub(crate) waker_registry: &'a WakerRegistry,
+    pub(crate) heartbeats: &'a Heartbeats,
     pub(crate) depth: Depth,
     pub(crate) peers: Option<&'a mut dyn PeerRunner>,
 }
@@ -69,6 +64,76 @@ impl Cycle<'_> {
         self.now = now;
         Ok(work)
     }
+}
+
+/// The parts of a [`Cycle`] that only Taranis's own agents use.
+pub trait CycleIo<'a> {
+    /// Returns the submission queue for reads, writes and syncs of durable files.
+    fn files(&mut self) -> &mut FileOps;
+
+    /// Returns the submission queue for blocking operations.
+    fn blocking_ops(&mut self) -> &mut BlockingOps;
+
+    /// Returns the queues for a caller that needs several of them at once.
+    fn queues(&mut self) -> Queues<'_>;
+
+    /// Returns the mapper that opens shared memory by path.
+    fn names(&self) -> &'a RegionMapper;
+
+    /// Returns the registry of the clients that wake this thread after writing to shared memory.
+    fn waker_registry(&self) -> &'a WakerRegistry;
+
+    /// Returns the handle for registering heartbeats that must continue while this thread is stalled.
+    fn heartbeats(&self) -> &'a Heartbeats;
+}
+
+impl<'a> CycleIo<'a> for Cycle<'a> {
+    #[inline]
+    fn files(&mut self) -> &mut FileOps {
+        self.files
+    }
+
+    #[inline]
+    fn blocking_ops(&mut self) -> &mut BlockingOps {
+        self.blocking_ops
+    }
+
+    #[inline]
+    fn queues(&mut self) -> Queues<'_> {
+        Queues {
+            mail: self.mail,
+            net: self.net,
+            files: self.files,
+            blocking_ops: self.blocking_ops,
+        }
+    }
+
+    #[inline]
+    fn names(&self) -> &'a RegionMapper {
+        self.names
+    }
+
+    #[inline]
+    fn waker_registry(&self) -> &'a WakerRegistry {
+        self.waker_registry
+    }
+
+    #[inline]
+    fn heartbeats(&self) -> &'a Heartbeats {
+        self.heartbeats
+    }
+}
+
+/// An agent's queues, which can be borrowed separately.
+pub struct Queues<'a> {
+    /// The completions that have arrived since the last duty cycle.
+    pub mail: &'a mut CompletionQueue,
+    /// The submission queue for network sends.
+    pub net: &'a mut NetOut,
+    /// The submission queue for durable files.
+    pub files: &'a mut FileOps,
+    /// The submission queue for blocking operations.
+    pub blocking_ops: &'a mut BlockingOps,
 }
 
 /// The random number generator of agents, seeded by the system or by the simulator.

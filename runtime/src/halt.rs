@@ -28,30 +28,13 @@ impl Halt {
         Self::default()
     }
 
-    /// Creates an unset flag for threads that wake each other through `wakers`. If several flags
-    /// share the same `wakers`, the threads of all of them wake each other.
-    pub fn with_wakers(wakers: &Wakers) -> Self {
-        Self {
-            wakers: wakers.clone(),
-            ..Self::default()
-        }
-    }
-
-    /// Sets the heartbeat thread that updates heartbeats while one of this flag's threads is
-    /// stalled.
-    #[must_use]
-    pub fn with_heartbeats(self, heartbeats: &Heartbeats) -> Self {
-        let heartbeats = heartbeats.clone();
-        Self { heartbeats, ..self }
-    }
-
     /// Returns the handle of the heartbeat thread that covers for stalled threads.
-    pub fn heartbeats(&self) -> &Heartbeats {
+    pub(crate) fn heartbeats(&self) -> &Heartbeats {
         &self.heartbeats
     }
 
     /// Returns the handles (wakers) with which the threads end each other's parks.
-    pub fn wakers(&self) -> &Wakers {
+    pub(crate) fn wakers(&self) -> &Wakers {
         &self.wakers
     }
 
@@ -70,6 +53,32 @@ impl Halt {
     #[inline]
     pub fn reason(&self) -> Option<&HaltReason> {
         self.reason.get().map(|(reason, _)| reason)
+    }
+}
+
+/// Connects a [`Halt`] to the wakers and the heartbeat thread of a node.
+pub trait HaltSetup {
+    /// Creates an unset flag for threads that wake each other through `wakers`. If several flags
+    /// share the same `wakers`, the threads of all of them wake each other.
+    fn with_wakers(wakers: &Wakers) -> Self;
+
+    /// Sets the heartbeat thread that updates heartbeats while one of this flag's threads is
+    /// stalled.
+    #[must_use]
+    fn with_heartbeats(self, heartbeats: &Heartbeats) -> Self;
+}
+
+impl HaltSetup for Halt {
+    fn with_wakers(wakers: &Wakers) -> Self {
+        Self {
+            wakers: wakers.clone(),
+            ..Self::default()
+        }
+    }
+
+    fn with_heartbeats(self, heartbeats: &Heartbeats) -> Self {
+        let heartbeats = heartbeats.clone();
+        Self { heartbeats, ..self }
     }
 }
 

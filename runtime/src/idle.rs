@@ -66,6 +66,8 @@ impl IdleStrategy {
 
     /// Returns the strategy for an Aeron alias (`noop`, `spin`, `yield`, `sleep-ns`, `sleep-ms`,
     /// `backoff`), with Aeron's default parameters.
+    ///
+    /// The aliases are `noop`, `spin`, `yield`, `sleep-ns`, `sleep-ms` and `backoff`.
     pub fn from_alias(alias: &str) -> Option<Self> {
         match alias {
             "noop" => Some(Self::NoOp),
@@ -77,10 +79,6 @@ impl IdleStrategy {
             _ => None,
         }
     }
-
-    /// The aliases that [`Self::from_alias`] accepts.
-    pub const ALIASES: [&'static str; 6] =
-        ["noop", "spin", "yield", "sleep-ns", "sleep-ms", "backoff"];
 
     /// Returns the action to take after a duty cycle with work count `work`. Any work resets the
     /// strategy.
@@ -375,7 +373,7 @@ mod tests {
     #[test]
     fn every_alias_is_known_and_nothing_else() {
         assert!(
-            IdleStrategy::ALIASES
+            ["noop", "spin", "yield", "sleep-ns", "sleep-ms", "backoff"]
                 .iter()
                 .all(|alias| IdleStrategy::from_alias(alias).is_some())
         );

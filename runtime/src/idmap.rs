@@ -13,8 +13,7 @@ use std::mem;
 /// The map does not allocate within its capacity, and doubles when it is full.
 ///
 /// ```
-/// use taranis_runtime::idmap::IdMap;
-///
+/// # use taranis_runtime::idmap::IdMap;
 /// let mut sessions = IdMap::with_capacity(16);
 /// sessions.insert(7, "seven");
 /// sessions.insert(3, "three");
@@ -197,11 +196,6 @@ impl<V> IdMap<V> {
     /// Returns whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
-    }
-
-    /// Returns the number of entries that the map can hold without allocating.
-    pub fn capacity(&self) -> usize {
-        self.entries.capacity().min(self.table.len() / 2)
     }
 
     /// Inserts a key that is not in the map yet, and returns the index of its entry.

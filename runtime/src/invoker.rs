@@ -207,7 +207,7 @@ impl Invoker {
     /// while they receive on sockets and the thread has no waker, the handle through which other
     /// threads wake it.
     ///
-    /// If the node's threads wake each other ([`Halt::with_wakers`]), work that another thread
+    /// If the node's threads wake each other, work that another thread
     /// produces also ends the park. To avoid a lost wake-up, each agent first runs one more duty
     /// cycle, and the thread does not park if that finds work.
     ///

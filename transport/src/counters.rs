@@ -10,26 +10,24 @@ pub(crate) use crate::counter_types::COUNTER_DESCRIPTIONS;
 pub use crate::counter_types::{COUNTER_TYPES, type_id};
 
 /// The length of a counter key in bytes.
-pub const KEY_LENGTH: usize = 112;
+pub(crate) const KEY_LENGTH: usize = 112;
 /// The maximum length of a counter label in bytes.
 pub const LABEL_MAX: usize = 380;
 /// The maximum length in bytes of the channel in a [`StreamKey`].
-pub const STREAM_CHANNEL_MAX: usize = 92;
+pub(crate) const STREAM_CHANNEL_MAX: usize = 92;
 /// The maximum length in bytes of the channel in a [`ChannelKey`].
-pub const STATUS_CHANNEL_MAX: usize = 108;
+pub(crate) const STATUS_CHANNEL_MAX: usize = 108;
 /// The maximum length in bytes of the address in a [`LocalSocketAddressKey`].
-pub const ADDRESS_MAX: usize = 104 - 1;
-/// The first type id that is free for applications.
-pub const USER_TYPE_ID_MIN: i32 = 1000;
+pub(crate) const ADDRESS_MAX: usize = 104 - 1;
 
 /// The status of a channel whose socket is being created.
-pub const CHANNEL_INITIALIZING: i64 = 0;
+pub(crate) const CHANNEL_INITIALIZING: i64 = 0;
 /// The status of a channel or local address whose socket is bound.
-pub const CHANNEL_ACTIVE: i64 = 1;
+pub(crate) const CHANNEL_ACTIVE: i64 = 1;
 /// The status of a channel or local address that is closing.
 pub const CHANNEL_CLOSING: i64 = 2;
 /// The status of a channel whose socket has failed.
-pub const CHANNEL_ERRORED: i64 = -1;
+pub(crate) const CHANNEL_ERRORED: i64 = -1;
 
 macro_rules! system_counters {
     ($($variant:ident = $id:literal, $label:literal;)*) => {
@@ -189,16 +187,9 @@ impl<'a> ChannelKey<'a> {
         Key::new().text(self.channel, STATUS_CHANNEL_MAX).finish()
     }
 
-    /// Decodes a key. Returns `None` if its channel length is invalid.
-    pub fn decode(key: &'a [u8; KEY_LENGTH]) -> Option<Self> {
-        Some(Self {
-            channel: text_at(key, 0)?,
-        })
-    }
-
     /// Returns the label `<name>: <uri> <bound address>`. The last space remains even if the
     /// address is empty.
-    pub fn status_label(&self, name: &str, bound: &str) -> String {
+    pub(crate) fn status_label(&self, name: &str, bound: &str) -> String {
         let channel = String::from_utf8_lossy(self.channel);
         clipped(format!("{name}: {channel} {bound}"), LABEL_MAX)
     }
@@ -211,16 +202,16 @@ impl<'a> ChannelKey<'a> {
 ///   | channel status counter id | address length | address, up to 103 bytes |
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LocalSocketAddressKey<'a> {
+pub(crate) struct LocalSocketAddressKey<'a> {
     /// The id of the channel status counter.
-    pub channel_status_id: i32,
+    pub(crate) channel_status_id: i32,
     /// The bound address, as `ip:port` or `[ip6]:port`.
-    pub address: &'a [u8],
+    pub(crate) address: &'a [u8],
 }
 
 impl<'a> LocalSocketAddressKey<'a> {
     /// Encodes the key, padded with zeros.
-    pub fn encode(&self) -> [u8; KEY_LENGTH] {
+    pub(crate) fn encode(&self) -> [u8; KEY_LENGTH] {
         Key::new()
             .i32(self.channel_status_id)
             .text(self.address, ADDRESS_MAX)
@@ -228,7 +219,7 @@ impl<'a> LocalSocketAddressKey<'a> {
     }
 
     /// Decodes a key. Returns `None` if its address length is invalid.
-    pub fn decode(key: &'a [u8; KEY_LENGTH]) -> Option<Self> {
+    pub(crate) fn decode(key: &'a [u8; KEY_LENGTH]) -> Option<Self> {
         Some(Self {
             channel_status_id: int_at(key, 0),
             address: text_at(key, 4)?,
@@ -236,7 +227,7 @@ impl<'a> LocalSocketAddressKey<'a> {
     }
 
     /// Returns the label `<name>: <channel status counter id> <address>`.
-    pub fn label(&self, name: &str) -> String {
+    pub(crate) fn label(&self, name: &str) -> String {
         let address = String::from_utf8_lossy(self.address);
         let label = format!("{name}: {} {address}", self.channel_status_id);
         clipped(label, LABEL_MAX)
@@ -244,7 +235,7 @@ impl<'a> LocalSocketAddressKey<'a> {
 }
 
 /// Returns the counter key for the name resolver's bootstrap neighbour at `index` in its list.
-pub fn bootstrap_key(index: i32) -> [u8; KEY_LENGTH] {
+pub(crate) fn bootstrap_key(index: i32) -> [u8; KEY_LENGTH] {
     Key::new().i32(index).finish()
 }
 
@@ -271,7 +262,7 @@ pub fn heartbeat_label(client_id: i64) -> String {
 }
 
 /// Truncates `text` to at most `max` bytes, at a character boundary.
-pub fn clipped(mut text: String, max: usize) -> String {
+pub(crate) fn clipped(mut text: String, max: usize) -> String {
     let mut end = text.len().min(max);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -374,10 +365,7 @@ mod tests {
         assert_eq!(StreamKey::decode(&key.encode()).unwrap().channel.len(), 92);
         assert_eq!(key.label("pub-pos", None).len(), 380);
         let key = ChannelKey { channel: &channel };
-        assert_eq!(
-            ChannelKey::decode(&key.encode()).unwrap().channel.len(),
-            108
-        );
+        assert_eq!(text_at(&key.encode(), 0).unwrap().len(), 108);
         let key = LocalSocketAddressKey {
             channel_status_id: 1,
             address: &channel,
@@ -408,7 +396,6 @@ mod tests {
             .encode();
             bytes[flipped / 8] ^= 1 << (flipped % 8);
             let _ = StreamKey::decode(&bytes);
-            let _ = ChannelKey::decode(&bytes);
             let _ = LocalSocketAddressKey::decode(&bytes);
         }
         let mut bytes = [0; KEY_LENGTH];

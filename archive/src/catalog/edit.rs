@@ -131,7 +131,7 @@ impl Catalog {
     ///
     /// # Errors
     /// [`RefusedEdit`] for an unknown recording, or if the file cannot grow enough.
-    pub fn room_to_replace(&self, id: i64, by: &NewRecording) -> Result<Room, RefusedEdit> {
+    pub(crate) fn room_to_replace(&self, id: i64, by: &NewRecording) -> Result<Room, RefusedEdit> {
         self.room_to_exchange(&by.clone().recording(id, None))
     }
 
@@ -230,7 +230,7 @@ impl Catalog {
 
     /// Ensures that no new recording gets an id up to `id`, because files with that id exist or
     /// have existed.
-    pub fn id_taken(&mut self, id: i64) -> Changes {
+    pub(crate) fn id_taken(&mut self, id: i64) -> Changes {
         let mut changes = Changes::default();
         if id >= self.next_recording_id && id < i64::MAX {
             self.next_recording_id = id + 1;

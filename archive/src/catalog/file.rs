@@ -175,9 +175,9 @@ pub struct Mark(u64);
 #[error("{FILE_NAME}: {doing} failed: {failure}")]
 pub struct CatalogWriteFailed {
     /// The operation that failed.
-    pub doing: &'static str,
+    pub(crate) doing: &'static str,
     /// The I/O error.
-    pub failure: IoFailure,
+    pub(crate) failure: IoFailure,
 }
 
 #[derive(Debug)]
@@ -283,7 +283,7 @@ impl CatalogFile {
     }
 
     /// Returns the mark that is reached once all changes queued so far are written.
-    pub fn mark(&self) -> Mark {
+    pub(crate) fn mark(&self) -> Mark {
         self.staged
     }
 

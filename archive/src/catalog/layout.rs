@@ -35,19 +35,19 @@ use crate::codecs::{
 pub const FILE_NAME: &str = "archive.catalog";
 /// The format version of the catalog and the mark file, 3.1.0, encoded as
 /// `major << 16 | minor << 8 | patch`.
-pub const VERSION: i32 = 0x03_01_00;
+pub(crate) const VERSION: i32 = 0x03_01_00;
 /// The major version, which a file must match.
-pub const VERSION_MAJOR: i32 = VERSION >> 16;
+pub(crate) const VERSION_MAJOR: i32 = VERSION >> 16;
 /// The length of the file header, which is also the offset of the first entry.
 pub const HEADER_LENGTH: u64 = 32;
 /// The file offset of the next recording id.
-pub const NEXT_RECORDING_ID_AT: u64 = 8;
+pub(crate) const NEXT_RECORDING_ID_AT: u64 = 8;
 /// The length of an entry's header.
-pub const ENTRY_HEADER_LENGTH: usize = 32;
+pub(crate) const ENTRY_HEADER_LENGTH: usize = 32;
 /// The offset of the state field (valid, invalid or deleted) within an entry.
-pub const ENTRY_STATE_AT: u64 = 4;
+pub(crate) const ENTRY_STATE_AT: u64 = 4;
 /// The offset of the checksum within an entry.
-pub const ENTRY_CHECKSUM_AT: u64 = 8;
+pub(crate) const ENTRY_CHECKSUM_AT: u64 = 8;
 /// The byte range of the stamp within an entry. Aeron neither sets nor reads it.
 pub(crate) const ENTRY_STAMP: std::ops::Range<usize> = 12..20;
 /// The byte range of the mark which says that every segment has a checksum file.
@@ -62,9 +62,9 @@ pub const ENTRY_BLOCK_LENGTH: usize = 80;
 /// The alignment of entries in a new catalog, which is one cache line.
 pub const ALIGNMENT: u32 = 64;
 /// The minimum length of a catalog file.
-pub const CAPACITY_MIN: u64 = 32;
+pub(crate) const CAPACITY_MIN: u64 = 32;
 /// The maximum length of a catalog file.
-pub const CAPACITY_MAX: u64 = 2_147_483_647;
+pub(crate) const CAPACITY_MAX: u64 = 2_147_483_647;
 
 const _: () = {
     assert!(CatalogHeader::BLOCK_LENGTH as u64 == HEADER_LENGTH);
@@ -189,9 +189,9 @@ pub fn encode_header(next_recording_id: i64) -> Vec<u8> {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RawEntry<'a> {
     /// Whether the entry is valid, invalid or deleted.
-    pub state: RecordingState,
+    pub(crate) state: RecordingState,
     /// The checksum of the bytes after the entry's header, or 0 if none is configured.
-    pub checksum: i32,
+    pub(crate) checksum: i32,
     /// The entry's bytes, including its header and padding.
     pub frame: &'a [u8],
 }

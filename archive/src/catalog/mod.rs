@@ -11,9 +11,9 @@
 //! | Module | Contents |
 //! |---|---|
 //! | [`layout`] | The binary layout of the file |
-//! | [`recording`] | A validated entry |
-//! | [`index`] | [`Catalog`]: all entries, by recording id |
-//! | [`edit`] | Edits to entries |
+//! | `recording` | A validated entry |
+//! | `index` | [`Catalog`]: all entries, by recording id |
+//! | `edit` | Edits to entries |
 //! | [`mod@file`] | Ordered, asynchronous writes to the file |
 //! | [`setup`] | Opening or creating the file at startup |
 //! | [`recover`], [`walk`], [`repair`] | Recovery of stop positions after a crash: the decision rule, the frame scan and the repair |
@@ -32,15 +32,15 @@ pub(crate) mod checked_end;
 mod compaction;
 pub(crate) mod coverage;
 pub(crate) mod damage;
-pub mod edit;
+mod edit;
 pub mod file;
-pub mod index;
+mod index;
 pub(crate) mod last_run;
 pub mod layout;
 mod losses;
 pub(crate) mod mapped_note;
 pub(crate) mod migration;
-pub mod recording;
+mod recording;
 pub mod recover;
 pub(crate) mod remnants;
 pub mod repair;

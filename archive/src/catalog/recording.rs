@@ -72,7 +72,7 @@ impl Recording {
     ///
     /// # Errors
     /// A message that names the invalid value and the rule that it violates.
-    pub fn of(descriptor: &RecordingDescriptor<'_>) -> Result<Self, String> {
+    pub(crate) fn of(descriptor: &RecordingDescriptor<'_>) -> Result<Self, String> {
         let shape = Shape::new(descriptor.term_buffer_length, descriptor.initial_term_id)
             .map_err(|problem| problem.to_string())?;
         let geometry = Geometry::new(shape, descriptor.segment_file_length)

@@ -17,7 +17,7 @@
 //! recorded position. The files may disagree if the file system was forcibly detached, or if they
 //! were copied while the recording was active.
 //!
-//! That is [`judge`]. A recording with sector checksums has more evidence, which `decide` weighs.
+//! That is `judge`. A recording with sector checksums has more evidence, which `decide` weighs.
 
 use taranis_runtime::io::Durability;
 
@@ -26,15 +26,15 @@ use crate::segment::{Geometry, SegmentPlace};
 
 /// The information available about a recording that was interrupted by a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// The term and segment file dimensions.
-    pub geometry: Geometry,
+    pub(crate) geometry: Geometry,
     /// The start position.
-    pub start: i64,
+    pub(crate) start: i64,
     /// The stream position at which the last segment file begins, if there is such a file.
-    pub last_base: Option<i64>,
+    pub(crate) last_base: Option<i64>,
     /// The recorded position that the recorder saved, if it is still valid.
-    pub recorded: Option<i64>,
+    pub(crate) recorded: Option<i64>,
 }
 
 /// The decision on how to find the stop position of an interrupted recording.
@@ -64,7 +64,7 @@ pub enum Verdict {
 ///   exists                   in the last file, or at its end                       Exactly
 ///   exists                   in another file                                       Walk
 /// ```
-pub fn judge(facts: &Facts) -> Verdict {
+pub(crate) fn judge(facts: &Facts) -> Verdict {
     let (geometry, start) = (facts.geometry, facts.start);
     let first_base = geometry.base(start, start);
     let Some(last_base) = facts.last_base.filter(|base| *base >= first_base) else {

@@ -79,7 +79,7 @@ pub struct Rules {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Repair {
     /// The recording id.
-    pub recording_id: i64,
+    pub(crate) recording_id: i64,
     /// The new stop position.
     pub stop: i64,
     /// The location from which the last segment file was zeroed, or `None` if it was unchanged.

@@ -4,7 +4,10 @@
 use std::{io, ops::Range, path::Path};
 
 use taranis_runtime::io::Disk;
-use taranis_transport::log::frame::{HEADER_LENGTH, aligned};
+use taranis_transport::log::{
+    Places as _,
+    frame::{HEADER_LENGTH, aligned},
+};
 
 use super::{losses::UnwrittenRanges, mapped_note, recording::Recording};
 use crate::{
@@ -16,7 +19,7 @@ use crate::{
 };
 
 /// The page size of the page cache. An interrupted write may leave only some of its pages.
-pub const PAGE_LENGTH: u64 = 4096;
+pub(crate) const PAGE_LENGTH: u64 = 4096;
 /// The unit that a disk writes atomically.
 const SECTOR_LENGTH: u64 = 512;
 /// The number of bytes that are read at once.
@@ -232,7 +235,7 @@ pub(super) struct Frames {
 ///
 /// # Errors
 /// Any I/O error.
-pub fn has_frames_up_to(
+pub(crate) fn has_frames_up_to(
     disk: &dyn Disk,
     path: &Path,
     geometry: &Geometry,

@@ -1,5 +1,7 @@
 //! Errors of the archive client.
 
+use std::error::Error;
+
 use taranis_runtime::sbe::Malformed;
 use taranis_transport::{
     client::{ClientError, Refused},
@@ -110,7 +112,7 @@ pub enum ArchiveError {
     Disconnected,
     /// The archive sent a message that cannot be decoded.
     #[error("the archive sent a malformed message: {0}")]
-    Malformed(#[from] Malformed),
+    Malformed(#[source] Box<dyn Error + Send + Sync>),
     /// A request exceeds the maximum message length of the control stream.
     #[error(
         "{what} of {length} bytes exceeds the control stream's maximum message length of {limit}"
@@ -123,6 +125,12 @@ pub enum ArchiveError {
         /// The maximum message length in bytes.
         limit: usize,
     },
+}
+
+impl From<Malformed> for ArchiveError {
+    fn from(cause: Malformed) -> Self {
+        Self::Malformed(cause.into())
+    }
 }
 
 impl ArchiveError {

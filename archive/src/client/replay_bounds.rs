@@ -26,8 +26,7 @@ impl<'a> Replay<'a> {
     /// Describes a replay of everything recorded so far to the given channel and stream.
     ///
     /// ```
-    /// use taranis_archive::client::{Replay, ReplayFrom, ReplayLength};
-    ///
+    /// # use taranis_archive::client::{Replay, ReplayFrom, ReplayLength};
     /// let all = Replay::new(7, "aeron:ipc", 1002);
     /// let tail = all.with_start(ReplayFrom::Position(4096)).with_length(ReplayLength::Live);
     /// assert_eq!((tail.position, tail.length), (4096, -1));

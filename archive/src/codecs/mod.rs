@@ -31,7 +31,7 @@ pub use control::ControlRequest;
 pub use response::{ControlReply, RecordingEvent};
 
 /// The SBE schema of the control messages, the recording events and the catalog.
-pub const ARCHIVE: Schema = Schema {
+pub(crate) const ARCHIVE: Schema = Schema {
     id: 101,
     version: 13,
 };
@@ -40,7 +40,7 @@ pub const ARCHIVE: Schema = Schema {
 pub const PROTOCOL_VERSION: i32 = 1 << 16 | 12 << 8;
 
 /// The schema of the mark file.
-pub const ARCHIVE_MARK: Schema = Schema {
+pub(crate) const ARCHIVE_MARK: Schema = Schema {
     id: 100,
     version: 2,
 };

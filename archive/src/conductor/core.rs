@@ -7,7 +7,8 @@
 use taranis_runtime::{
     clock::Now,
     composite,
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _, Queues},
+    io::Completions as _,
     readiness::{Readiness, Schedule},
     scheduler::{Depth, Probe},
 };
@@ -138,9 +139,8 @@ impl ConductorState {
     /// Takes the recorder's completions, and returns their number. Any others remain in the queue.
     pub(super) fn take_recorder_completions(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let link = self.recordings.recorders_mut().link_mut();
-        cycle
-            .mail
-            .offer_completions(|completion| link.ended(completion, cycle.files))
+        let Queues { mail, files, .. } = cycle.queues();
+        mail.offer_completions(|completion| link.ended(completion, files))
     }
 
     /// Runs one duty cycle, and returns the work count.
@@ -253,19 +253,26 @@ impl ConductorState {
         // already been saved for crash recovery.
         let counters = services.aeron.counters();
         work += services.sessions.turn(cycle.probe(), counters);
-        work += services.store.turn(cycle.files, cycle.blocking_ops)?;
+        let queues = cycle.queues();
+        work += services.store.turn(queues.files, queues.blocking_ops)?;
         Ok(work + recordings.recorders_mut().free_slots(&services.store))
     }
 
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) -> usize {
-        let (store, files) = (&mut self.services.store, &mut *cycle.files);
+        let store = &mut self.services.store;
+        let Queues {
+            mail,
+            files,
+            blocking_ops,
+            ..
+        } = cycle.queues();
         let mut count = 0;
         let recorders = self.recordings.recorders_mut();
         let mut has_late_failure = recorders.link_mut().take_late_failure();
-        for completion in cycle.mail.take_completions() {
+        for completion in mail.drain() {
             count += 1;
             let left = store
-                .ended(completion, files, cycle.blocking_ops)
+                .ended(completion, files, blocking_ops)
                 .and_then(|left| self.replays.ended(left, files))
                 .and_then(|left| self.segments.ended(left, files))
                 .and_then(|left| self.replications.ended(left))
@@ -297,7 +304,7 @@ impl ConductorState {
         self.turn_components(cycle)?;
         let now_ns = cycle.now.mono_ns;
         let recorders = self.recordings.recorders_mut();
-        recorders.abandon_endings(cycle.files);
+        recorders.abandon_endings(cycle.files());
         recorders.link_mut().check_closing(now_ns)?;
         self.replays.link_mut().check_closing(now_ns)?;
         Ok(recorders.len() == 0

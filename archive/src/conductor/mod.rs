@@ -16,7 +16,7 @@
 //! `ConductorState`, only dispatches.
 //!
 //! The recorder and the replayer run either inside the conductor's duty cycle or as separate agents
-//! ([`ArchiveSetup::into_agents`]). Start reading at [`ArchiveConductor`], then `core.rs`. In the
+//! ([`ArchiveSetup::into_agents`]). Start reading at `ArchiveConductor`, then `core.rs`. In the
 //! diagram, `rec-pos` is the recording position counter, and `Progress` is the file in which
 //! positions are saved for crash recovery.
 
@@ -51,7 +51,7 @@ pub use crate::mark::ArchiveMarkError;
 
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     scheduler::Probe,
 };
 
@@ -60,7 +60,7 @@ use self::{client::EmbeddedClient, core::ConductorState, start::Starting};
 const ROLE: &str = "archive-conductor";
 
 /// The archive conductor agent, which embeds its own Aeron client.
-pub struct ArchiveConductor {
+pub(crate) struct ArchiveConductor {
     phase: Phase,
 }
 
@@ -75,7 +75,7 @@ enum Phase {
 impl ArchiveConductor {
     /// Creates one agent that runs the whole archive, regardless of `threading_mode`. The agent
     /// connects to the media driver by itself.
-    pub fn new(setup: ArchiveSetup) -> Self {
+    pub(crate) fn new(setup: ArchiveSetup) -> Self {
         Self {
             phase: Phase::Starting(Box::new(Starting::new(setup))),
         }
@@ -89,7 +89,7 @@ impl Agent for ArchiveConductor {
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         if let Phase::Starting(starting) = &self.phase {
-            starting.register_heartbeat(cycle.heartbeats);
+            starting.register_heartbeat(cycle.heartbeats());
         }
         Ok(())
     }

@@ -5,7 +5,7 @@
 //! The channels of replays and replications are used whole, so they lose them here.
 
 use taranis_transport::{
-    client::ImageInfo,
+    client::{ImageInfo, origin_of},
     uri::{ChannelUri, UriError, keys, response_channel, without_protection},
 };
 
@@ -51,7 +51,7 @@ pub(super) fn pinned(channel: &ChannelUri, image: &ImageInfo) -> String {
     if channel.contains(keys::CONTROL) {
         channel.to_string()
     } else {
-        image.origin().pin(channel.to_string())
+        origin_of(image).pin(channel.to_string())
     }
 }
 

@@ -40,7 +40,7 @@ const KEY: [&str; 5] = [
 ];
 
 /// Returns the channel with only its identifying parameters, and without an `aeron-spy:` prefix.
-pub fn stripped(channel: &ChannelUri) -> Result<ChannelUri, UriError> {
+pub(crate) fn stripped(channel: &ChannelUri) -> Result<ChannelUri, UriError> {
     let mut stripped = ChannelUri::new(channel.media());
     for key in STRIPPED {
         if let Some(value) = channel.get(key) {
@@ -51,7 +51,7 @@ pub fn stripped(channel: &ChannelUri) -> Result<ChannelUri, UriError> {
 }
 
 /// Returns the key that identifies a recording subscription (07 §3.1).
-pub fn recording_key(channel: &ChannelUri, stream_id: i32) -> String {
+pub(crate) fn recording_key(channel: &ChannelUri, stream_id: i32) -> String {
     let mut key = format!("{stream_id}:{}?", channel.media().name());
     for name in KEY {
         if let Some(value) = channel.get(name) {
@@ -63,7 +63,7 @@ pub fn recording_key(channel: &ChannelUri, stream_id: i32) -> String {
 }
 
 /// Returns the channel to subscribe to for a recording. A local UDP stream uses a spy (07 §3.3).
-pub fn recorded(channel: &ChannelUri, is_local: bool) -> Result<ChannelUri, UriError> {
+pub(crate) fn recorded(channel: &ChannelUri, is_local: bool) -> Result<ChannelUri, UriError> {
     let mut recorded = stripped(channel)?;
     if is_local && channel.media() == Media::Udp {
         recorded.set_spy(true);
@@ -72,7 +72,7 @@ pub fn recorded(channel: &ChannelUri, is_local: bool) -> Result<ChannelUri, UriE
 }
 
 /// Returns the channel for a session's responses, with defaults for omitted parameters (06 §5.3).
-pub fn response(
+pub(crate) fn response(
     channel: &ChannelUri,
     term_length: u64,
     mtu: u64,

@@ -1,7 +1,7 @@
 //! The server side of the archive control protocol, which manages client sessions (06 §5).
 
 mod admission;
-pub mod channel;
+pub(crate) mod channel;
 mod session;
 
 pub(crate) use session::{ClientRequest, Connecting, ControlSession};

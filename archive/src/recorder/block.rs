@@ -2,7 +2,7 @@
 //! or one padding frame.
 
 use taranis_runtime::mem::Span;
-use taranis_transport::log::{Block, frame::HEADER_LENGTH};
+use taranis_transport::log::{Block, frame::HEADER_LENGTH, span_of};
 
 /// A sequence of whole frames from one term, or one padding frame. It refers to the memory of an
 /// image's [`Block`] without borrowing it.
@@ -13,9 +13,9 @@ pub struct Piece {
     /// The position after the last frame.
     pub next_position: i64,
     /// The bytes to write: all frames, or only the header of a padding frame.
-    pub span: Span,
+    pub(crate) span: Span,
     /// Whether this is a padding frame.
-    pub is_padding: bool,
+    pub(crate) is_padding: bool,
 }
 
 impl Piece {
@@ -25,7 +25,7 @@ impl Piece {
         Self {
             position: block.position(),
             next_position: block.next_position(),
-            span: block.span(),
+            span: span_of(block),
             is_padding: block.is_padding(),
         }
     }

@@ -12,14 +12,14 @@
 //!
 //! Submitting a write advances no position. The image's position, the recording position
 //! (`rec-pos`) counter and the position saved in shared memory for crash recovery (`Progress`) all
-//! follow completed writes ([`Recorded`]). Start reading at [`mod@write`].
+//! follow completed writes ([`Recorded`]). Start reading at `write`.
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | [`recorded`] | A position type which proves that data has been recorded |
-//! | [`mod@write`] | [`Writer`], which issues the writes of one recording |
+//! | `recorded` | A position type which proves that data has been recorded |
+//! | `write` | [`Writer`], which issues the writes of one recording |
 //! | `session` | An image together with its writer |
-//! | [`block`] | The blocks of frames taken from the image |
+//! | `block` | The blocks of frames taken from the image |
 //! | `open`, `names`, `flight` | The current segment file; directory syncs for new files; in-flight writes |
 //! | `ahead` | The next segment file, which is created before it is needed |
 //! | `full`, `write_back` | The full segments that wait for their sync; the pace of their write-back |
@@ -28,11 +28,11 @@
 //! | `pages`, `copies` | Buffers for partial pages; copies of frames with checksums |
 //! | `batch` | The frames that wait for the next synced write |
 //! | [`progress`] | The positions saved for crash recovery |
-//! | [`rec_pos`] | The key, label and reader of the `rec-pos` counter |
+//! | `rec_pos` | The key, label and reader of the `rec-pos` counter |
 
 pub(crate) mod ahead;
 mod batch;
-pub mod block;
+mod block;
 mod copies;
 mod flight;
 mod full;
@@ -41,11 +41,11 @@ mod names;
 mod open;
 mod pages;
 pub mod progress;
-pub mod rec_pos;
-pub mod recorded;
+mod rec_pos;
+mod recorded;
 mod session;
 mod settings;
-pub mod write;
+pub(crate) mod write;
 mod write_back;
 pub mod zeros;
 

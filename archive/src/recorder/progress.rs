@@ -45,7 +45,7 @@ use crate::{
 pub const FILE_NAME: &str = "archive-recorded.dat";
 /// The number of slots. A recording that gets no slot is recovered as in Aeron, by scanning its
 /// frames.
-pub const SLOTS: usize = 1024;
+pub(crate) const SLOTS: usize = 1024;
 
 const VERSION: i64 = 1;
 const HEADER_LENGTH: usize = 64;
@@ -71,7 +71,7 @@ pub struct Progress {
     slots: Vec<SlotFields>,
 }
 
-/// One recording's slot in the progress file. Release it with [`Progress::free`].
+/// One recording's slot in the progress file. Release it with `Progress::free`.
 #[derive(Debug)]
 pub struct ProgressSlot {
     index: usize,
@@ -145,7 +145,7 @@ impl Progress {
     }
 
     /// Frees a slot. Call this only once the recording's stop position is in the catalog file.
-    pub fn free(&mut self, slot: &ProgressSlot) {
+    pub(crate) fn free(&mut self, slot: &ProgressSlot) {
         let words = &mut self.slots[slot.index];
         words.id.store_release(0);
         words.taken = false;
@@ -266,7 +266,7 @@ impl Evidence {
 
     /// Returns whether the page cache has survived since the file was written, so that no completed
     /// write can have been lost.
-    pub fn is_of_this_boot(&self) -> bool {
+    pub(crate) fn is_of_this_boot(&self) -> bool {
         self.is_of_this_boot
     }
 

@@ -11,9 +11,9 @@ use taranis_runtime::mem::counters::{Counter, CountersReader, ReadableCounter};
 use super::Recorded;
 
 /// The type id of the `rec-pos` counter.
-pub const TYPE_ID: i32 = 100;
+pub(crate) const TYPE_ID: i32 = 100;
 /// The maximum length of the source identity in a key.
-pub const SOURCE_IDENTITY_LENGTH_MAX: usize = KEY_LENGTH_MAX - SOURCE_IDENTITY_AT - 8;
+pub(crate) const SOURCE_IDENTITY_LENGTH_MAX: usize = KEY_LENGTH_MAX - SOURCE_IDENTITY_AT - 8;
 
 const KEY_LENGTH_MAX: usize = 112;
 const SESSION_ID_AT: usize = 8;
@@ -29,14 +29,14 @@ pub struct RecPosKey {
     /// The session id of the recorded publication.
     pub session_id: i32,
     /// The source identity of the image, truncated to [`SOURCE_IDENTITY_LENGTH_MAX`] bytes.
-    pub source_identity: String,
+    pub(crate) source_identity: String,
     /// The archive id.
     pub archive_id: i64,
 }
 
 impl RecPosKey {
     /// Encodes the key.
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let source = self.source_identity.as_bytes();
         let source = &source[..source.len().min(SOURCE_IDENTITY_LENGTH_MAX)];
         let mut key = Vec::with_capacity(KEY_LENGTH_MAX);
@@ -68,7 +68,7 @@ impl RecPosKey {
     }
 
     /// Returns the counter's label. The channel is truncated if the label would be too long.
-    pub fn label(&self, stream_id: i32, stripped_channel: &str) -> String {
+    pub(crate) fn label(&self, stream_id: i32, stripped_channel: &str) -> String {
         let before = format!(
             "rec-pos: {} {} {stream_id} ",
             self.recording_id, self.session_id
@@ -231,7 +231,7 @@ mod tests {
         assert!(RecPos::find(&counters, 42, 8).is_none());
         let reader = RecPos::find(&counters, 42, 7).unwrap();
         let id = reader.counter_id();
-        manager.owned(id).unwrap().set(640);
+        manager.atomic(id).unwrap().set(640);
         assert_eq!(reader.recorded().map(Recorded::position), Some(640));
         let (recording_id, same) = RecPos::find_by_session(&counters, 42, -5).unwrap();
         assert_eq!((recording_id, same.counter_id()), (7, id));

@@ -16,9 +16,6 @@
 pub struct Recorded(i64);
 
 impl Recorded {
-    /// Position zero, which needs no proof because nothing precedes it.
-    pub const NOTHING: Self = Self(0);
-
     /// Creates a value. Only the recorder's writer and the reader of the `rec-pos` counter may call
     /// this.
     pub(super) const fn completed(position: i64) -> Self {

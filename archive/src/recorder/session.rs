@@ -14,7 +14,7 @@ use std::path::PathBuf;
 
 use taranis_runtime::{
     clock::Now,
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{Completion, FileOps, Wake},
     mem::Word64,
 };
@@ -202,7 +202,7 @@ impl RecordingSession {
                     "writing checksums"
                 }
                 Some(sums) => {
-                    sums.close(cycle.files);
+                    sums.close(cycle.files());
                     OPENING
                 }
                 None => OPENING,
@@ -290,7 +290,7 @@ impl RecordingSession {
     fn write(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let mut work = 0;
         let is_paused = self.pause_ns.is_some_and(|at| cycle.now.mono_ns >= at);
-        self.writer.begin_turn_with(is_paused);
+        self.writer.begin_turn(is_paused);
         while self.phase == Phase::Recording
             && self.sums_have_room()
             && let Some(limit) = self.writer.limit()
@@ -306,14 +306,15 @@ impl RecordingSession {
                 .as_mut()
                 .is_some_and(|it| writer.store(&piece, it.open()))
             {
-                writer.take(&piece, cycle.files);
+                writer.take(&piece, cycle.files());
             }
             work += 1;
         }
         if let Some(next) = &mut self.next {
             work += next.work(&mut self.writer, self.phase != Phase::Recording, cycle);
         }
-        work + self.writer.work(cycle.files, cycle.blocking_ops)
+        let queues = cycle.queues();
+        work + self.writer.work(queues.files, queues.blocking_ops)
     }
 
     /// Returns the time of the next step of a write-back, or of the syncs that wait for a pause.
@@ -415,9 +416,9 @@ impl Session for RecordingSession {
         if let Some(map) = &mut self.map {
             let open = self.writer.open_base().filter(|_| !is_stopping);
             let next = next.filter(|_| !is_stopping).map(|(_, base)| base);
-            work += map.work(open, next, cycle.blocking_ops);
+            work += map.work(open, next, cycle.blocking_ops());
         }
-        work += (self.writer).write_zeros(next, is_stopping, now_ns, cycle.files);
+        work += (self.writer).write_zeros(next, is_stopping, now_ns, cycle.files());
         if is_stopping
             && self.writer.is_settled()
             && self.map.iter().all(SegmentMaps::is_closed)
@@ -425,12 +426,12 @@ impl Session for RecordingSession {
             && self.sums.iter().all(|it| it.is_settled())
         {
             if let Some(sums) = self.sums.take() {
-                sums.close(cycle.files);
+                sums.close(cycle.files());
             }
-            self.writer.close(cycle.files);
+            self.writer.close(cycle.files());
             self.phase = Phase::Over;
         }
-        work += self.writer.write_back(now_ns, cycle.files);
+        work += self.writer.write_back(now_ns, cycle.files());
         let pause_ns = self.pause_ns.unwrap_or(now_ns + PAUSE_NS);
         self.pause_ns = (!is_stopping && self.writer.awaits_pause()).then_some(pause_ns);
         self.is_pending =

@@ -26,7 +26,7 @@ pub struct WriterSettings {
 
 impl WriterSettings {
     /// Takes the writer's settings from the archive's settings.
-    pub fn of(context: &Context) -> Self {
+    pub(crate) fn of(context: &Context) -> Self {
         Self {
             directory: context.dir.clone(),
             mode: match context.write_mode {

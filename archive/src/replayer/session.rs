@@ -4,13 +4,14 @@
 use std::{io::ErrorKind, path::PathBuf};
 
 use taranis_runtime::{
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{BlockingOps, Completion, File, FileAccess, FileOps, Outcome, Ticket},
     mem::{Region, Span},
 };
 use taranis_transport::{
     client::{ExclusivePublication, Loader, Refused},
     log::{
+        Places as _,
         frame::FRAME_ALIGNMENT,
         load::{FirstHeader, Next, NoFrame},
     },
@@ -170,11 +171,11 @@ impl Session for ReplaySession {
         }
         self.advance(cycle).unwrap_or_else(|end| {
             if let Segment::Open { file, .. } | Segment::Reading { file, .. } = self.segment {
-                cycle.files.release(file);
+                cycle.files().release(file);
             }
             self.verified
                 .iter_mut()
-                .for_each(|it| it.close(cycle.files));
+                .for_each(|it| it.close(cycle.files()));
             self.end = Some(end);
             0
         })
@@ -256,7 +257,8 @@ impl ReplaySession {
                 if self.verified.is_some() {
                     return self.read_verified(cycle);
                 }
-                self.read(cycle.files, cycle.blocking_ops)
+                let queues = cycle.queues();
+                self.read(queues.files, queues.blocking_ops)
             }
             _ if is_final => Err(self.at_end()),
             _ => Ok(0),

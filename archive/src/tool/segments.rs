@@ -3,7 +3,10 @@
 use std::{ops::ControlFlow, path::Path};
 
 use taranis_runtime::{io::Disk, mem::RegionSource};
-use taranis_transport::log::frame::{HEADER_LENGTH, aligned};
+use taranis_transport::log::{
+    Places as _,
+    frame::{HEADER_LENGTH, aligned},
+};
 
 use super::{ToolError, at};
 use crate::{

@@ -3,7 +3,8 @@
 use crossbeam_channel::{Receiver, Sender, TryRecvError};
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _, Queues},
+    io::Completions as _,
     mem::Word64,
     scheduler::Probe,
 };
@@ -64,7 +65,7 @@ impl<S: Session> WorkerAgent<S> {
             if let Command::Show(meters) = &command {
                 // This thread polls streams of the archive's Aeron client. Register it under that
                 // client's id, so that clients in other processes can wake it.
-                cycle.waker_registry.welcome(meters.client_id);
+                cycle.waker_registry().welcome(meters.client_id);
             }
             self.worker.handle(command);
         }
@@ -97,8 +98,9 @@ impl<S: Session> Agent for WorkerAgent<S> {
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let mut work = self.take_commands(cycle);
-        for completion in cycle.mail.take_completions() {
-            let unclaimed = self.worker.ended(completion, cycle.files);
+        let Queues { mail, files, .. } = cycle.queues();
+        for completion in mail.drain() {
+            let unclaimed = self.worker.ended(completion, files);
             if unclaimed.is_some_and(|it| may_be_lost_write(&it.outcome)) {
                 let count = self.late_failures.load_acquire();
                 self.late_failures.store_release(count + 1);

@@ -11,10 +11,10 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{
-        BlockingOp, Completion, Disk, Durability, FileAccess, IoFailure, MemoryDisk, Opening,
-        OsDisk, Outcome, Ticket, blocking::BLOCKING_OPS_PER_AGENT,
+        BlockingOp, Completion, Completions as _, Disk, Durability, FileAccess, IoFailure,
+        MemoryDisk, Opening, OsDisk, Outcome, Ticket, blocking::BLOCKING_OPS_PER_AGENT,
     },
     testing::{
         dir::FreshDir,
@@ -475,24 +475,25 @@ impl Agent for Editor {
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        self.pending = Some(cycle.blocking_ops.ask(blocking_op).map_err(Fault::stop)?);
+        self.pending = Some(cycle.blocking_ops().ask(blocking_op).map_err(Fault::stop)?);
         Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let completions: Vec<_> = cycle.mail.take_completions().collect();
+        let completions: Vec<_> = cycle.mail.drain().collect();
         for completion in completions {
             match (&mut self.file, completion.outcome) {
                 (None, Outcome::File(token)) => {
                     let opened = (token, self.catalog.end());
                     let (directory, taken) = (self.directory.clone(), Durability::Taken);
-                    let file = CatalogFile::adopt(directory, opened, taken, cycle.files);
+                    let file = CatalogFile::adopt(directory, opened, taken, cycle.files());
                     self.file = Some(file.unwrap());
                 }
                 (Some(file), outcome) => {
                     let ticket = completion.ticket;
                     let completion = Completion { ticket, outcome };
-                    file.take(completion, cycle.files, cycle.blocking_ops);
+                    let queues = cycle.queues();
+                    file.take(completion, queues.files, queues.blocking_ops);
                 }
                 (None, other) => panic!("{other:?}"),
             }
@@ -506,7 +507,8 @@ impl Agent for Editor {
             file.stage(edit(&mut self.catalog));
             self.edits.next();
         }
-        file.work(cycle.files, cycle.blocking_ops)
+        let queues = cycle.queues();
+        file.work(queues.files, queues.blocking_ops)
             .map_err(Fault::stop)?;
         if file.is_idle() && self.edits.len() == 0 {
             return Ok(WorkStatus::Finished);

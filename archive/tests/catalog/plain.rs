@@ -11,12 +11,12 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, Rng},
+    cycle::{Cycle, CycleIo as _, Rng},
     halt::Halt,
     invoker::{CycleStatus, Invoker},
     io::{
-        BlockingOp, Disk as _, Durability, FileAccess, Opening, OsDisk, Outcome, Ticket,
-        plain::PlainBackend,
+        BlockingOp, Completions as _, Disk as _, Durability, FileAccess, Opening, OsDisk, Outcome,
+        Ticket, plain::PlainBackend,
     },
     mem::RegionMapper,
     testing::dir::FreshDir,
@@ -121,7 +121,7 @@ impl Recorder {
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        self.pending = Some(cycle.blocking_ops.ask(blocking_op).unwrap());
+        self.pending = Some(cycle.blocking_ops().ask(blocking_op).unwrap());
         self.state = State::Opening;
     }
 
@@ -132,7 +132,7 @@ impl Recorder {
         let directory = self.plan.settings.directory.clone();
         let durability = self.plan.settings.durability;
         let opened = (token, self.catalog.end());
-        let file = CatalogFile::adopt(directory, opened, durability, cycle.files).unwrap();
+        let file = CatalogFile::adopt(directory, opened, durability, cycle.files()).unwrap();
         self.file = Some(file);
         let (id, changes) = self.catalog.added(self.plan.new.clone()).unwrap();
         self.stage(changes);
@@ -164,7 +164,7 @@ impl Agent for Recorder {
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let completions: Vec<_> = cycle.mail.take_completions().collect();
+        let completions: Vec<_> = cycle.mail.drain().collect();
         for completion in completions {
             if self.pending == Some(completion.ticket) {
                 self.pending = None;
@@ -173,14 +173,16 @@ impl Agent for Recorder {
             }
             let mut left = Some(completion);
             if let (Some(file), Some(completion)) = (&mut self.file, left.take()) {
-                left = file.take(completion, cycle.files, cycle.blocking_ops);
+                let queues = cycle.queues();
+                left = file.take(completion, queues.files, queues.blocking_ops);
             }
             if let (State::Recording(recording), Some(completion)) = (&mut self.state, left) {
-                recording.writer.ended(completion, cycle.files);
+                recording.writer.ended(completion, cycle.files());
             }
         }
         if let Some(file) = &mut self.file {
-            file.work(cycle.files, cycle.blocking_ops)
+            let queues = cycle.queues();
+            file.work(queues.files, queues.blocking_ops)
                 .map_err(Fault::stop)?;
         }
         match &mut self.state {
@@ -191,7 +193,7 @@ impl Agent for Recorder {
                     return Err(Fault::stop(failed));
                 }
                 if recording.turn(&self.plan.messages, cycle) {
-                    recording.writer.close(cycle.files);
+                    recording.writer.close(cycle.files());
                     let (id, position) = (recording.id, recording.writer.recorded().position());
                     let expected_content = recording.expected_content.clone();
                     let stop = Stop {
@@ -225,7 +227,7 @@ impl Recording {
             }
             self.published += 1;
         }
-        self.writer.begin_turn();
+        self.writer.begin_turn(false);
         while let Some(limit) = self.writer.limit() {
             let position = self.writer.next_position();
             let Some(block) = self.stream.reader.block(position, limit) else {
@@ -233,9 +235,10 @@ impl Recording {
             };
             let piece = Piece::of(&block);
             self.expected_content.append(&piece, block.bytes());
-            self.writer.take(&piece, cycle.files);
+            self.writer.take(&piece, cycle.files());
         }
-        self.writer.work(cycle.files, cycle.blocking_ops);
+        let queues = cycle.queues();
+        self.writer.work(queues.files, queues.blocking_ops);
         let recorded = self.writer.recorded().position();
         self.stream.commit(recorded);
         let is_all = self.stream.reader.block(recorded, 1 << 20).is_none();

@@ -2,7 +2,7 @@
 
 use taranis_archive::{
     checksum::Checksum,
-    context::WriteMode,
+    context::{WriteMode, file_access},
     error::ErrorCode,
     recorder::{Piece, WriterSettings},
 };
@@ -258,7 +258,7 @@ fn writes_are_bounded() {
                 fixture
                     .pending
                     .iter()
-                    .all(|write| write.is_aligned(mode.access()))
+                    .all(|write| write.is_aligned(file_access(mode)))
             );
         }
     }
@@ -286,7 +286,7 @@ fn taking_writing_and_completing_allocate_nothing() {
                     ..
                 } = &mut fixture;
                 let taken = allocations(|| {
-                    writer.begin_turn();
+                    writer.begin_turn(false);
                     while let Some(limit) = writer.limit() {
                         let position = writer.next_position();
                         let Some(block) = stream.reader.block(position, limit) else {

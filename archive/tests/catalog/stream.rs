@@ -202,7 +202,7 @@ impl RecorderFixture {
     /// Runs one duty cycle of the recorder. Blocking operations run at once, but writes stay
     /// pending.
     pub(crate) fn turn(&mut self) {
-        self.writer.begin_turn();
+        self.writer.begin_turn(false);
         while let Some(limit) = self.writer.limit() {
             let position = self.writer.next_position();
             let Some(block) = self.stream.reader.block(position, limit) else {

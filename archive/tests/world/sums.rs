@@ -11,7 +11,7 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     cycle::Rng,
-    mem::counters::AtomicCounter,
+    mem::counters::{AtomicCounter, CountersAccess as _},
     sim::{DiskFaults, FileDamage, Settings, SimAction},
 };
 use taranis_transport::client::ExclusivePublication;

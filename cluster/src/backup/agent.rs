@@ -4,7 +4,7 @@
 use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::Disk,
     log_limiter::LogLimiter,
 };
@@ -182,7 +182,7 @@ impl Agent for ClusterBackup {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         if let Some(mark) = &self.mark {
             mark.signal_ready(cycle.now);
-            mark.keep_up(cycle.heartbeats);
+            mark.keep_up(cycle.heartbeats());
         }
         Ok(())
     }

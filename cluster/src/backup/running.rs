@@ -3,7 +3,12 @@
 
 use std::mem;
 
-use taranis_runtime::{clock::Now, cycle::Cycle, retry_backoff::RetryBackoff};
+use taranis_runtime::{
+    clock::Now,
+    cycle::{Cycle, CycleIo as _, Queues},
+    io::Completions as _,
+    retry_backoff::RetryBackoff,
+};
 use taranis_transport::client::Aeron;
 
 use super::{
@@ -194,12 +199,14 @@ impl Backup {
     }
 
     fn write(&mut self, cycle: &mut Cycle<'_>) -> Result<(), BackupError> {
-        let (known, files, blocking_ops) = (
-            &mut self.sources.known,
-            &mut *cycle.files,
-            &mut *cycle.blocking_ops,
-        );
-        for completion in cycle.mail.take_completions() {
+        let known = &mut self.sources.known;
+        let Queues {
+            mail,
+            files,
+            blocking_ops,
+            ..
+        } = cycle.queues();
+        for completion in mail.drain() {
             if let Some(completion) = self.stored.take(completion, files, blocking_ops)
                 && let Some(completion) = self.continuity.take(completion, files, blocking_ops)
                 && let Some(completion) = known.take(completion, files, blocking_ops)

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use taranis_archive::{client::ArchiveContext, conductor::inspector::RepairLink};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     halt::{Cause, Halt, with_cause},
     log_limiter::LogLimiter,
     scheduler::{Depth, Probe},
@@ -244,7 +244,7 @@ impl Agent for ConsensusModule {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         if let Some(mark) = &self.mark {
             mark.signal_ready(cycle.now);
-            mark.keep_up(cycle.heartbeats);
+            mark.keep_up(cycle.heartbeats());
         }
         Ok(())
     }

@@ -5,8 +5,8 @@
 use std::path::Path;
 
 use taranis_runtime::{
-    cycle::Cycle,
-    io::{Disk, Durability},
+    cycle::{Cycle, CycleIo as _, Queues},
+    io::{Completions as _, Disk, Durability},
 };
 
 use super::{
@@ -308,8 +308,13 @@ impl ModuleFiles {
 
     /// Handles this agent's I/O completions, and advances the pending writes.
     pub(crate) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<(), ModuleError> {
-        let (files, blocking_ops) = (&mut *cycle.files, &mut *cycle.blocking_ops);
-        for completion in cycle.mail.take_completions() {
+        let Queues {
+            mail,
+            files,
+            blocking_ops,
+            ..
+        } = cycle.queues();
+        for completion in mail.drain() {
             let mut left = Some(completion);
             self.for_each(|file| {
                 left = left

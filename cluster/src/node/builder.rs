@@ -221,7 +221,7 @@ impl NodeBuilder {
         let names = self.environment.names();
         let Environment { disk, time, .. } = &mut self.environment;
         let takeover = Takeover::new(&directory, &settings.driver, time.now()).locked(before);
-        let prepared = time.until(|now| takeover.poll_on(&names, &mut **disk, now))?;
+        let prepared = time.until(|now| takeover.poll(&names, &mut **disk, now))?;
         if let Some(saved) = prepared.saved_errors {
             tracing::warn!("existing errors saved to: {}", saved.display());
         }

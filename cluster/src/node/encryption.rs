@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use taranis_runtime::{
     config::{ConfigError, Setting as _, apply_env, system_environment},
-    mem::counters::CountersReader,
+    mem::counters::{CountersAccess as _, CountersReader},
     settings,
 };
 use taranis_transport::{

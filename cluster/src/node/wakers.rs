@@ -36,7 +36,7 @@ pub(super) fn create(process: &Process, driver_directory: Option<&Path>) -> Wake
         Wakers::none()
     };
     if let Some(directory) = driver_directory
-        && let Err(error) = wakers.open_gate_with(directory, process.named_waker)
+        && let Err(error) = wakers.open_gate(directory, process.named_waker)
     {
         tracing::warn!(
             "{}: {error}; clients in other processes cannot wake the driver, which adds latency",

@@ -7,7 +7,7 @@ use taranis_runtime::{
     clock::Now,
     mem::{
         RegionMapper,
-        counters::{CountersReader, ReadableCounter},
+        counters::{CountersAccess as _, CountersReader, ReadableCounter},
     },
 };
 use taranis_transport::{

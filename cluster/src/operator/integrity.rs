@@ -2,7 +2,7 @@
 //! read from their driver's counters.
 
 use taranis_archive::conductor::inspector::IntegrityCounter;
-use taranis_runtime::mem::counters::{Counter, CountersReader};
+use taranis_runtime::mem::counters::{Counter, CountersAccess as _, CountersReader};
 use taranis_transport::{
     counters::type_id,
     tools::sample::{Reading, Sample},

@@ -4,7 +4,7 @@ use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     config::Nanos,
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     halt::{Cause, Halt, with_cause},
     mem::Word64,
     readiness::wake_when_idle,
@@ -508,7 +508,7 @@ impl Agent for ServiceContainer {
         self.counters = Some(counters);
         if let Some(mark) = &self.mark {
             mark.signal_ready(cycle.now);
-            mark.keep_up(cycle.heartbeats);
+            mark.keep_up(cycle.heartbeats());
         }
         Ok(())
     }

@@ -13,7 +13,10 @@ use taranis_runtime::{
     clock::Now,
     config::system_variables,
     io::permissions::open_or_create,
-    mem::{RegionMapper, counters::CountersReader},
+    mem::{
+        RegionMapper,
+        counters::{CountersAccess as _, CountersReader},
+    },
     signals::{end_with_this_thread, terminate},
 };
 use taranis_transport::cnc::{CNC_FILE, CncProbe, probe_cnc};

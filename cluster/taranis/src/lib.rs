@@ -126,7 +126,7 @@ pub mod client {
         Publication, PublicationErrorFrame, PublicationErrorHandler, PublicationInfo, Refused,
         ReservedValueSupplier, SemanticVersion, Shape, SharedClient, Subscription,
     };
-    pub use taranis_transport::cnc::attach::WaitedFor;
+    pub use taranis_transport::{cnc::attach::WaitedFor, log::shape::BadTermLength};
 }
 
 /// The counters of a media driver and its clients, from [`Aeron::counters`](client::Aeron::counters).
@@ -139,6 +139,7 @@ pub mod uri {
     pub use taranis_transport::uri::{
         ChannelUri, ChannelUriBuilder, CongestionControl, ControlMode, FlowControl, GroupOptions,
         Inferable, Media, Remark, ResponseCorrelation, SessionId, TimestampOffset, UriError,
+        quantity::NumberFault,
     };
 }
 
@@ -302,6 +303,6 @@ pub mod runtime {
 
     /// An agent's deadlines, and the descriptors that it waits for.
     pub mod io {
-        pub use taranis_runtime::io::{Completion, CompletionQueue, NetOut, Ticket, Wake};
+        pub use taranis_runtime::io::{CompletionQueue, NetOut, Ticket, Wake};
     }
 }

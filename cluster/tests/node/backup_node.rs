@@ -9,7 +9,10 @@ use std::{
 };
 
 use taranis_runtime::{
-    mem::{RegionMapper, counters::CountersReader},
+    mem::{
+        RegionMapper,
+        counters::{CountersAccess as _, CountersReader},
+    },
     signals::{end_with_this_thread, terminate},
     testing::{FreshDir, TIMEOUT, until},
 };

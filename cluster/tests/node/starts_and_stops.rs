@@ -14,7 +14,10 @@ use taranis_cluster::{
 };
 use taranis_runtime::{
     invoker::CycleStatus,
-    mem::{RegionMapper, counters::CountersReader},
+    mem::{
+        RegionMapper,
+        counters::{CountersAccess as _, CountersReader},
+    },
     testing::{TIMEOUT, until, wait_for},
 };
 use taranis_transport::{

@@ -7,6 +7,7 @@ use taranis_cluster::{
     },
     sim::{self, Bug, Options, SimError, plan::Plan, scenario::run_plan},
 };
+use taranis_runtime::mem::counters::CountersAccess as _;
 use taranis_transport::counters::type_id;
 
 use crate::{

@@ -1,18 +1,7 @@
 // Two agents exchange numbered datagrams: first on two pinned threads, and then in a simulation.
 use std::{error::Error, net::SocketAddr};
 
-use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, Rng},
-    halt::Halt,
-    idle::IdleStrategy,
-    invoker::Invoker,
-    io::{BackendChoice, Backends, BlockingOp, Interest, Outcome, Socket, SocketOptions},
-    mem::RegionMapper,
-    pin,
-    runner::{Runners, ThreadPlan},
-    sim::{Settings, Simulation},
-};
+use taranis_runtime::{agent::{Agent, Fault, WorkStatus}, cycle::{Cycle, Rng, CycleIo as _}, halt::Halt, idle::IdleStrategy, invoker::Invoker, io::{BackendChoice, Backends, BlockingOp, Interest, Outcome, Socket, SocketOptions, UdpOps as _, Completions as _}, mem::RegionMapper, pin, runner::{Runners, ThreadPlan}, sim::{Settings, Simulation}};
 
 const ROUND_TRIPS: u32 = 100;
 const RESEND_NS: i64 = 10_000_000;
@@ -29,10 +18,10 @@ impl Port {
         if let Self::Unbound(local) = *self {
             let options = SocketOptions::UNICAST;
             let bind = BlockingOp::Bind { local, options };
-            cycle.blocking_ops.ask(bind).map_err(Fault::stop)?;
+            cycle.blocking_ops().ask(bind).map_err(Fault::stop)?;
             *self = Self::Binding;
         }
-        for completion in cycle.mail.take_completions() {
+        for completion in cycle.mail.drain() {
             match (completion.outcome, &*self) {
                 (Outcome::Socket(token), _) => {
                     let socket = cycle.net.adopt(token, Interest::Receive);

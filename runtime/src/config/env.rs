@@ -1,6 +1,6 @@
 //! Reads settings from environment variables.
 
-use super::{ConfigError, Settings};
+use super::{ConfigError, Settings, refused_value};
 
 /// Applies each setting's environment variable if `lookup` returns a non-empty value for it.
 /// Returns an error for each invalid value.
@@ -16,12 +16,7 @@ pub fn apply_env<S: Settings>(
         };
         if let Err(allowed) = settings.set(row.key, &value) {
             let given = (row.key, value.as_str());
-            errors.push(ConfigError::refused(
-                settings,
-                given,
-                name.to_owned(),
-                allowed,
-            ));
+            errors.push(refused_value(settings, given, name.to_owned(), allowed));
         }
     }
     errors

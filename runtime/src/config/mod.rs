@@ -53,25 +53,22 @@ pub enum ConfigError {
     Contradiction(String),
 }
 
-impl ConfigError {
-    /// Creates the error for a value that [`Settings::set`] rejected. `allowed` is the description
-    /// that `set` returned.
-    pub fn refused(
-        settings: &impl Settings,
-        (key, text): (&str, &str),
-        place: String,
-        allowed: &str,
-    ) -> Self {
-        let fault = settings.fault(key, text);
-        Self::BadValue {
-            place,
-            value: format!("`{text}`"),
-            allowed: fault
-                .map_or_else(|| allowed.to_owned(), |fault| format!("{allowed}; {fault}")),
-        }
-    }
-}
-
 fn did_you_mean(nearest: Option<&str>) -> String {
     nearest.map_or_else(String::new, |key| format!("; did you mean `{key}`?"))
+}
+
+/// Creates the error for a value that [`Settings::set`] rejected. `allowed` is the description
+/// that `set` returned.
+pub fn refused_value(
+    settings: &impl Settings,
+    (key, text): (&str, &str),
+    place: String,
+    allowed: &str,
+) -> ConfigError {
+    let fault = settings.fault(key, text);
+    ConfigError::BadValue {
+        place,
+        value: format!("`{text}`"),
+        allowed: fault.map_or_else(|| allowed.to_owned(), |fault| format!("{allowed}; {fault}")),
+    }
 }

@@ -5,7 +5,7 @@ use toml::{
     de::{DeTable, DeValue},
 };
 
-use super::{ConfigError, Settings, nearest};
+use super::{ConfigError, Settings, nearest, refused_value};
 
 /// A parsed TOML file that is applied to settings one section at a time. Any key that is left
 /// unused at the end is an error.
@@ -124,7 +124,7 @@ impl<'t> TomlFile<'t> {
             return;
         };
         if let Err(allowed) = settings.set(row.key, &text) {
-            let refused = ConfigError::refused(settings, (row.key, &text), place, allowed);
+            let refused = refused_value(settings, (row.key, &text), place, allowed);
             self.errors.push(refused);
         }
     }

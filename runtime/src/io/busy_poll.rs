@@ -82,8 +82,8 @@ mod tests {
     use crate::{
         cycle::Rng,
         io::{
-            AgentId, BackendChoice, Backends, IoQueues, SocketOptions, plain::bind::bind,
-            socket::SocketSource, uring::RingSizes,
+            AgentId, BackendChoice, Backends, IoQueues, SocketOptions, UdpOps as _,
+            plain::bind::bind, socket::SocketSource, uring::RingSizes,
         },
         mem::RegionMapper,
         testing::skip,

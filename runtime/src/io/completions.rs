@@ -1,7 +1,7 @@
 //! An agent's completion queue (`CompletionQueue`), which holds the datagrams and completions that
 //! have arrived since its last duty cycle.
 
-use std::{fmt, net::SocketAddr, ops::Range, vec::Drain};
+use std::{fmt, io, net::SocketAddr, ops::Range, vec::Drain};
 
 use super::{
     blocking::Entry,
@@ -23,54 +23,13 @@ pub struct CompletionQueue {
 }
 
 impl CompletionQueue {
-    /// Returns the datagrams, in order of arrival per socket.
-    pub fn datagrams(&self) -> impl Iterator<Item = Datagram<'_>> {
-        self.runs().flat_map(Run::datagrams)
-    }
-
-    /// Returns the datagrams grouped by receive. Datagrams that the kernel coalesced form one
-    /// contiguous `Run`.
-    pub fn runs(&self) -> impl Iterator<Item = Run<'_>> {
-        self.datagrams.iter().map(Received::run)
-    }
-
-    /// Like `runs`, with the kernel's receive timestamp in nanoseconds since the epoch. The
-    /// timestamp is `None` unless the socket is a real one with [timestamps
-    /// enabled](SocketToken::time_arrivals).
-    pub fn timed_runs(&self) -> impl Iterator<Item = (Run<'_>, Option<i64>)> {
-        self.datagrams.iter().map(|one| (one.run(), one.arrived_ns))
-    }
-
-    /// Drains the completions, in order of completion. Each operation's ticket is returned exactly
-    /// once.
-    #[inline]
-    pub fn take_completions(&mut self) -> Drain<'_, Completion> {
-        self.completions.drain(..)
-    }
-
-    /// Takes the outcome of one operation, if it has arrived. This lets several components share
-    /// one agent's queue.
-    pub fn take_outcome(&mut self, ticket: Ticket) -> Option<Outcome> {
-        let at = self
-            .completions
-            .iter()
-            .position(|done| done.ticket == ticket)?;
-        Some(self.completions.remove(at).outcome)
-    }
-
-    /// Passes each completion to `take`, and keeps those that it returns, in order. Returns the
-    /// number that were taken.
-    #[inline]
-    pub fn offer_completions(
-        &mut self,
-        mut take: impl FnMut(Completion) -> Option<Completion>,
-    ) -> usize {
-        let count = self.completions.len();
-        for _ in 0..count {
-            let left = take(self.completions.remove(0));
-            self.completions.extend(left);
-        }
-        count - self.completions.len()
+    /// Takes the completions, in order of completion: the ticket of each operation, such as a
+    /// [watch](super::NetOut::watch), and its result.
+    pub fn take_completions(&mut self) -> impl Iterator<Item = (Ticket, io::Result<()>)> {
+        self.drain().map(|done| match done.outcome {
+            Outcome::Failed(failure) => (done.ticket, Err(failure.into())),
+            _ => (done.ticket, Ok(())),
+        })
     }
 
     /// Returns whether the queue holds no datagrams and no completions.
@@ -105,6 +64,81 @@ impl CompletionQueue {
         if !self.datagrams.is_empty() {
             pool.extend(self.datagrams.drain(..).map(|received| received.buffer));
         }
+    }
+}
+
+/// The datagrams and the full outcomes in a [`CompletionQueue`], which only Taranis's own agents use.
+pub trait Completions {
+    /// Returns the datagrams, in order of arrival per socket.
+    fn datagrams(&self) -> impl Iterator<Item = Datagram<'_>>;
+
+    /// Returns the datagrams grouped by receive. Datagrams that the kernel coalesced form one
+    /// contiguous `Run`.
+    fn runs(&self) -> impl Iterator<Item = Run<'_>>;
+
+    /// Like `runs`, with the kernel's receive timestamp in nanoseconds since the epoch. The
+    /// timestamp is `None` unless the socket is a real one with [timestamps
+    /// enabled](SocketToken::time_arrivals).
+    fn timed_runs(&self) -> impl Iterator<Item = (Run<'_>, Option<i64>)>;
+
+    /// Takes the outcome of one operation, if it has arrived. This lets several components share
+    /// one agent's queue.
+    fn take_outcome(&mut self, ticket: Ticket) -> Option<Outcome>;
+
+    /// Passes each completion to `take`, and keeps those that it returns, in order. Returns the
+    /// number that were taken.
+    fn offer_completions(&mut self, take: impl FnMut(Completion) -> Option<Completion>) -> usize;
+
+    /// Drains the completions, in order of completion. Each operation's ticket is returned exactly
+    /// once.
+    fn drain(&mut self) -> Drain<'_, Completion>;
+
+    /// Returns the sockets that have had a datagram refused since the agent's last duty cycle.
+    fn refused_sockets(&self) -> &[Socket];
+}
+
+impl Completions for CompletionQueue {
+    fn datagrams(&self) -> impl Iterator<Item = Datagram<'_>> {
+        self.runs().flat_map(Run::datagrams)
+    }
+
+    fn runs(&self) -> impl Iterator<Item = Run<'_>> {
+        self.datagrams.iter().map(Received::run)
+    }
+
+    fn timed_runs(&self) -> impl Iterator<Item = (Run<'_>, Option<i64>)> {
+        self.datagrams.iter().map(|one| (one.run(), one.arrived_ns))
+    }
+
+    fn take_outcome(&mut self, ticket: Ticket) -> Option<Outcome> {
+        let at = self
+            .completions
+            .iter()
+            .position(|done| done.ticket == ticket)?;
+        Some(self.completions.remove(at).outcome)
+    }
+
+    #[inline]
+    fn offer_completions(
+        &mut self,
+        mut take: impl FnMut(Completion) -> Option<Completion>,
+    ) -> usize {
+        let count = self.completions.len();
+        for _ in 0..count {
+            let left = take(self.completions.remove(0));
+            self.completions.extend(left);
+        }
+        count - self.completions.len()
+    }
+
+    #[inline]
+    fn drain(&mut self) -> Drain<'_, Completion> {
+        self.completions.drain(..)
+    }
+
+    #[inline]
+    fn refused_sockets(&self) -> &[Socket] {
+        &self.refusals
     }
 }
 
@@ -247,8 +281,22 @@ impl fmt::Debug for Received {
     }
 }
 
-/// Returns the sockets that have had a datagram refused since the agent's last duty cycle.
-#[inline]
-pub fn refused_sockets(mail: &CompletionQueue) -> &[Socket] {
-    &mail.refusals
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::TicketBits as _;
+
+    #[test]
+    fn an_application_gets_each_ticket_once_with_its_result() {
+        let (mut mail, [ready, failed]) =
+            (CompletionQueue::default(), [1, 2].map(Ticket::from_bits));
+        mail.push_completion(ready, Outcome::Done);
+        mail.push_completion(failed, Outcome::Failed(IoFailure { errno: libc::EBADF }));
+        let taken = mail.take_completions();
+        let errors: Vec<_> = taken
+            .map(|(ticket, result)| (ticket, result.err().and_then(|it| it.raw_os_error())))
+            .collect();
+        assert_eq!(errors, [(ready, None), (failed, Some(libc::EBADF))]);
+        assert!(mail.is_empty());
+    }
 }

@@ -17,9 +17,9 @@ use crate::{
 };
 
 /// The maximum number of reads, writes and syncs that an agent can queue in one duty cycle.
-pub const FILE_OPS_PER_TURN: usize = 64;
+pub(crate) const FILE_OPS_PER_TURN: usize = 64;
 /// The maximum number of open files per agent.
-pub const FILES_PER_AGENT: u16 = 1024;
+pub(crate) const FILES_PER_AGENT: u16 = 1024;
 
 /// An agent's submission queue for durable files. Completions arrive in the agent's completion
 /// queue, in any order.

@@ -4,7 +4,7 @@
 //! ```text
 //!   duty cycle               thread's backend                    later duty cycles
 //!   net.send(..)     ┐                                         ┌ mail.datagrams()
-//!   files.write(..)  ├ queued ─► submit: io_uring_enter, ─► ...┤ mail.take_completions()
+//!   files.write(..)  ├ queued ─► submit: io_uring_enter, ─► ...┤ mail.drain()
 //!   blocking_ops.ask ┘           system calls or simulation    └
 //! ```
 //!
@@ -13,14 +13,14 @@
 //! simulator. Read `queues` first.
 
 mod agent_io;
-pub mod backend;
+pub(crate) mod backend;
 pub mod blocking;
 mod burst;
 mod busy_poll;
-pub mod choose;
-pub mod completions;
+mod choose;
+pub(crate) mod completions;
 mod file_call;
-pub mod files;
+pub(crate) mod files;
 mod flushes;
 pub mod net;
 pub mod open_files;
@@ -30,20 +30,19 @@ mod probes;
 pub mod queues;
 mod secrets;
 pub mod setup;
-pub mod socket;
-mod staged;
+pub(crate) mod socket;
 mod table;
-pub mod ticket;
+mod ticket;
 pub mod uring;
 pub(crate) mod watches;
 
 pub use backend::{Asking, Backend, IoWork};
 pub use blocking::{BlockingOp, BlockingOpCounter, BlockingOps, BlockingWorker, Entry, Opening};
 pub use choose::{BackendChoice, Backends};
-pub use completions::{Completion, CompletionQueue, Datagram, Outcome, Run, refused_sockets};
+pub use completions::{Completion, CompletionQueue, Completions, Datagram, Outcome, Run};
 pub use files::{Durability, File, FileAccess, FileOps, FileToken};
 pub use flushes::FsyncWorker;
-pub use net::NetOut;
+pub use net::{NetOut, UdpOps};
 pub(crate) use probes::data_ranges::ranges_with_data;
 pub use probes::interfaces::InterfaceAddress;
 pub use probes::interfaces::list as list_interfaces;
@@ -56,5 +55,6 @@ pub use secrets::{OsSecrets, SecretSource};
 pub use setup::whole_file;
 pub use setup::{Disk, MemoryDisk, OsDisk};
 pub use socket::{Interest, IoFailure, Multicast, Socket, SocketOptions, SocketToken};
-pub use ticket::{AgentId, Full, Ticket};
+pub(crate) use ticket::AgentId;
+pub use ticket::{Full, Ticket, TicketBits};
 pub use uring::RingRefused;

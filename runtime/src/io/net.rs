@@ -18,9 +18,7 @@ pub const SOCKETS_PER_AGENT: u16 = 8192;
 /// The maximum length of a frame that is sent by copying instead of by reference to a span.
 pub const SMALL_SEND_BYTES: usize = 2048;
 
-/// An agent's submission queue for network operations. After the agent's duty cycle, the backend
-/// performs the sends with `MSG_DONTWAIT`, in order per socket. Each ticket is returned in exactly
-/// one completion, except that of a [watch](Self::watch).
+/// An agent's submission queue for network operations, which are submitted after its duty cycle.
 ///
 /// # Threading
 /// The queue belongs to one agent on one thread.
@@ -84,111 +82,19 @@ impl NetOut {
         }
     }
 
-    /// Transfers a bound socket to this thread's backend, and returns its handle.
-    ///
-    /// # Errors
-    /// [`Full`] if the agent already holds `SOCKETS_PER_AGENT` sockets. The socket is then
-    /// closed.
-    pub fn adopt(&mut self, token: SocketToken, interest: Interest) -> Result<Socket, Full> {
-        let socket = self.reserve()?;
-        self.staged.push(NetOp::Adopt {
-            socket,
-            token,
-            interest,
-        });
-        Ok(socket)
-    }
-
     /// Reserves a slot in the agent's socket table.
     pub(crate) fn reserve(&mut self) -> Result<Socket, Full> {
         let (slot, generation) = self.sockets.take()?;
         Ok(Socket { slot, generation })
     }
 
-    /// Queues a send of the span's bytes as one datagram. The span keeps its region alive until the
-    /// completion.
-    ///
-    /// # Errors
-    /// [`Full`] if `SENDS_PER_TURN` sends are already queued in this duty cycle.
-    ///
-    /// # Panics
-    /// Panics if `socket` has been released. Only this agent's own handles are valid.
-    pub fn send(
-        &mut self,
-        socket: Socket,
-        span: Span,
-        to: Option<SocketAddr>,
-    ) -> Result<Ticket, Full> {
-        self.stage(socket, Payload::Span(span), None, to)
-    }
-
-    /// Queues a send of the span's bytes as datagrams of `segment` bytes each (`UDP_SEGMENT`). The
-    /// last one may be shorter.
-    ///
-    /// # Errors
-    /// As [`Self::send`].
-    ///
-    /// # Panics
-    /// As [`Self::send`], and if the span is not 1 to 64 segments long.
-    pub fn send_segments(
-        &mut self,
-        socket: Socket,
-        span: Span,
-        segment: u16,
-        to: Option<SocketAddr>,
-    ) -> Result<Ticket, Full> {
-        let segments = span.len().div_ceil(segment.max(1).into());
-        assert!(
-            (1..=64).contains(&segments),
-            "{segments} segments in one send; 1 to 64 are allowed"
-        );
-        self.stage(socket, Payload::Span(span), Some(segment), to)
-    }
-
-    /// Copies a small frame, such as a status message, NAK or setup frame, and queues it as one
-    /// datagram.
-    ///
-    /// # Errors
-    /// As [`Self::send`].
-    ///
-    /// # Panics
-    /// As [`Self::send`], and if the frame is longer than `SMALL_SEND_BYTES`.
-    pub fn send_copy(
-        &mut self,
-        socket: Socket,
-        frame: &[u8],
-        to: Option<SocketAddr>,
-    ) -> Result<Ticket, Full> {
-        let (at, len) = (self.small.len(), frame.len());
-        assert!(
-            len <= SMALL_SEND_BYTES,
-            "{len} bytes; at most {SMALL_SEND_BYTES} are copied"
-        );
-        self.room()?;
-        self.small.extend_from_slice(frame);
-        self.stage(socket, Payload::Small { at, len }, None, to)
-    }
-
-    /// Closes a socket. The completion arrives once none of its operations is in flight and its
-    /// port is free.
-    ///
-    /// # Panics
-    /// Panics if `socket` has already been released.
-    pub fn release(&mut self, socket: Socket) -> Ticket {
-        self.must_hold(socket);
-        self.sockets.give_back(socket.slot);
-        let ticket = self.tickets.issue();
-        self.staged.push(NetOp::Release { ticket, socket });
-        ticket
-    }
-
     /// Has the thread wait for a non-blocking descriptor of the application, such as a TCP socket. The
     /// thread waits in its ring, or in `epoll` on the plain backend.
     ///
-    /// A completion with the returned ticket and [`Outcome::Done`](super::Outcome::Done) arrives whenever
-    /// the descriptor becomes readable or writable, or its peer closes it. This is edge-triggered, so read,
-    /// write or accept until the call would block. If the descriptor cannot be watched, as in a
-    /// simulation, the only completion is a failure.
+    /// A completion with the returned ticket and `Ok(())` arrives whenever the descriptor becomes readable
+    /// or writable, or its peer closes it. This is edge-triggered, so read, write or accept until the
+    /// call would block. If the descriptor cannot be watched, as in a simulation, the only
+    /// completion is a failure.
     ///
     /// The descriptor stays open until [`Self::unwatch`] is called or the agent ends.
     pub fn watch(&mut self, descriptor: Arc<dyn AsFd + marker::Send + Sync>) -> Ticket {
@@ -201,12 +107,6 @@ impl NetOut {
     /// Ends a watch. Completions that it has already caused may still be delivered.
     pub fn unwatch(&mut self, ticket: Ticket) {
         self.watches.push(WatchOp::Remove(ticket));
-    }
-
-    /// Returns how many more sends can be queued in this duty cycle.
-    #[inline]
-    pub fn remaining(&self) -> usize {
-        SENDS_PER_TURN - self.sends
     }
 
     /// Resets the queue after the backend has taken its operations.
@@ -256,5 +156,159 @@ impl NetOut {
             self.sockets.holds(socket.slot, socket.generation),
             "{socket:?} was already released"
         );
+    }
+}
+
+/// The operations on UDP sockets, which only Taranis's own agents use. The backend performs the sends
+/// with `MSG_DONTWAIT`, in order per socket. Each ticket is returned in exactly one completion.
+pub trait UdpOps {
+    /// Transfers a bound socket to this thread's backend, and returns its handle.
+    ///
+    /// # Errors
+    /// [`Full`] if the agent already holds `SOCKETS_PER_AGENT` sockets. The socket is then
+    /// closed.
+    fn adopt(&mut self, token: SocketToken, interest: Interest) -> Result<Socket, Full>;
+
+    /// Queues a send of the span's bytes as one datagram. The span keeps its region alive until the
+    /// completion.
+    ///
+    /// # Errors
+    /// [`Full`] if `SENDS_PER_TURN` sends are already queued in this duty cycle.
+    ///
+    /// # Panics
+    /// Panics if `socket` has been released. Only this agent's own handles are valid.
+    fn send(&mut self, socket: Socket, span: Span, to: Option<SocketAddr>) -> Result<Ticket, Full>;
+
+    /// Queues a send of the span's bytes as datagrams of `segment` bytes each (`UDP_SEGMENT`). The
+    /// last one may be shorter.
+    ///
+    /// # Errors
+    /// As [`Self::send`].
+    ///
+    /// # Panics
+    /// As [`Self::send`], and if the span is not 1 to 64 segments long.
+    fn send_segments(
+        &mut self,
+        socket: Socket,
+        span: Span,
+        segment: u16,
+        to: Option<SocketAddr>,
+    ) -> Result<Ticket, Full>;
+
+    /// Copies a small frame, such as a status message, NAK or setup frame, and queues it as one
+    /// datagram.
+    ///
+    /// # Errors
+    /// As [`Self::send`].
+    ///
+    /// # Panics
+    /// As [`Self::send`], and if the frame is longer than `SMALL_SEND_BYTES`.
+    fn send_copy(
+        &mut self,
+        socket: Socket,
+        frame: &[u8],
+        to: Option<SocketAddr>,
+    ) -> Result<Ticket, Full>;
+
+    /// Closes a socket. The completion arrives once none of its operations is in flight and its
+    /// port is free.
+    ///
+    /// # Panics
+    /// Panics if `socket` has already been released.
+    fn release(&mut self, socket: Socket) -> Ticket;
+
+    /// Returns how many more sends can be queued in this duty cycle.
+    fn remaining(&self) -> usize;
+
+    /// Calls `visit` for each datagram queued in this duty cycle, with as many of its first bytes
+    /// as fit into `head`, its full length, and its destination (`None` on a connected socket).
+    fn peek_staged(&self, head: &mut [u8], visit: impl FnMut(&[u8], usize, Option<SocketAddr>));
+}
+
+impl UdpOps for NetOut {
+    fn adopt(&mut self, token: SocketToken, interest: Interest) -> Result<Socket, Full> {
+        let socket = self.reserve()?;
+        self.staged.push(NetOp::Adopt {
+            socket,
+            token,
+            interest,
+        });
+        Ok(socket)
+    }
+
+    fn send(&mut self, socket: Socket, span: Span, to: Option<SocketAddr>) -> Result<Ticket, Full> {
+        self.stage(socket, Payload::Span(span), None, to)
+    }
+
+    fn send_segments(
+        &mut self,
+        socket: Socket,
+        span: Span,
+        segment: u16,
+        to: Option<SocketAddr>,
+    ) -> Result<Ticket, Full> {
+        let segments = span.len().div_ceil(segment.max(1).into());
+        assert!(
+            (1..=64).contains(&segments),
+            "{segments} segments in one send; 1 to 64 are allowed"
+        );
+        self.stage(socket, Payload::Span(span), Some(segment), to)
+    }
+
+    fn send_copy(
+        &mut self,
+        socket: Socket,
+        frame: &[u8],
+        to: Option<SocketAddr>,
+    ) -> Result<Ticket, Full> {
+        let (at, len) = (self.small.len(), frame.len());
+        assert!(
+            len <= SMALL_SEND_BYTES,
+            "{len} bytes; at most {SMALL_SEND_BYTES} are copied"
+        );
+        self.room()?;
+        self.small.extend_from_slice(frame);
+        self.stage(socket, Payload::Small { at, len }, None, to)
+    }
+
+    fn release(&mut self, socket: Socket) -> Ticket {
+        self.must_hold(socket);
+        self.sockets.give_back(socket.slot);
+        let ticket = self.tickets.issue();
+        self.staged.push(NetOp::Release { ticket, socket });
+        ticket
+    }
+
+    #[inline]
+    fn remaining(&self) -> usize {
+        SENDS_PER_TURN - self.sends
+    }
+
+    fn peek_staged(
+        &self,
+        head: &mut [u8],
+        mut visit: impl FnMut(&[u8], usize, Option<SocketAddr>),
+    ) {
+        let most = head.len();
+        for operation in &self.staged {
+            let NetOp::Send(send) = operation else {
+                continue;
+            };
+            match &send.payload {
+                Payload::Small { at, len } => {
+                    visit(&self.small[*at..][..most.min(*len)], *len, send.to);
+                }
+                Payload::Span(span) => {
+                    let segment = send.segment.map_or_else(|| span.len(), usize::from).max(1);
+                    for at in (0..span.len()).step_by(segment) {
+                        let len = segment.min(span.len() - at);
+                        let head = &mut head[..most.min(len)];
+                        if span.region().read(span.offset() + at, head).is_ok() {
+                            visit(head, len, send.to);
+                        }
+                    }
+                }
+            }
+        }
     }
 }

@@ -13,24 +13,35 @@ pub struct Ticket {
 
 impl Ticket {
     /// Returns the agent that queued the operation.
-    pub fn agent(self) -> AgentId {
+    pub(crate) fn agent(self) -> AgentId {
         self.agent
     }
+}
 
+/// The contents of a [`Ticket`], which only Taranis's own agents use.
+pub trait TicketBits {
     /// Returns whether the operation was queued on the network queue.
-    pub fn is_network(self) -> bool {
+    fn is_network(&self) -> bool;
+
+    /// Packs the ticket into 64 bits, for the user data of a kernel request.
+    fn to_bits(self) -> u64;
+
+    /// Unpacks a ticket that [`Self::to_bits`] packed.
+    fn from_bits(bits: u64) -> Self;
+}
+
+impl TicketBits for Ticket {
+    fn is_network(&self) -> bool {
         self.number & 3 == Lane::Net as u32
     }
 
-    /// Packs the ticket into 64 bits, for the user data of a kernel request.
-    pub fn to_bits(self) -> u64 {
+    fn to_bits(self) -> u64 {
         u64::from(self.agent.slot) << 48
             | u64::from(self.agent.generation) << 32
             | u64::from(self.number)
     }
 
-    /// Unpacks a ticket that [`Self::to_bits`] packed.
-    pub fn from_bits(bits: u64) -> Self {
+    fn from_bits(bits: u64) -> Self {
         let [_, _, _, _, g0, g1, s0, s1] = bits.to_le_bytes();
         let agent = AgentId {
             slot: u16::from_le_bytes([s0, s1]),
@@ -45,11 +56,11 @@ impl Ticket {
 
 /// The id of an agent on a thread, made of its slot and that slot's generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct AgentId {
+pub(crate) struct AgentId {
     /// The agent's position among the thread's agents.
-    pub slot: u16,
+    pub(crate) slot: u16,
     /// The number of earlier agents in this slot. It wraps around.
-    pub generation: u16,
+    pub(crate) generation: u16,
 }
 
 /// Issues the tickets for one of an agent's submission queues. Each queue has its own numbers.

@@ -72,44 +72,6 @@ pub enum LayoutError {
 }
 
 impl Layout {
-    /// Assigns a component's roles to this layout's threads, and checks the layout against the
-    /// machine's cores.
-    ///
-    /// # Errors
-    /// Returns all mismatches together.
-    pub fn assign(&self, roles: &[&str], cores: &[Core]) -> Result<Assignment, Vec<LayoutError>> {
-        let mut errors = self.check_entries(roles);
-        errors.extend(self.check_cores(cores));
-        let homes: Vec<_> = roles.iter().map(|role| self.home_of(role)).collect();
-        for (role, home) in roles.iter().zip(&homes) {
-            if home.is_none() {
-                let taken = self.entries().map(|(_, entry)| entry.to_owned()).collect();
-                errors.push(LayoutError::RoleWithoutThread {
-                    role: (*role).to_owned(),
-                    taken,
-                });
-            }
-        }
-        if !errors.is_empty() {
-            return Err(errors);
-        }
-        let placed = self.threads.iter().enumerate().map(|(at, spec)| {
-            let mut agents: Vec<_> = (0..roles.len())
-                .filter(|agent| homes[*agent].is_some_and(|home| home.0 == at))
-                .collect();
-            agents.sort_by_key(|agent| (homes[*agent], *agent));
-            Placement {
-                spec: spec.clone(),
-                agents,
-            }
-        });
-        Ok(Assignment {
-            threads: placed
-                .filter(|placement| !placement.agents.is_empty())
-                .collect(),
-        })
-    }
-
     /// Returns the thread index and the position of the entry that matches `role`. An exact match
     /// wins, and otherwise the longest pattern.
     fn home_of(&self, role: &str) -> Option<(usize, usize)> {
@@ -154,9 +116,64 @@ impl Layout {
         errors
     }
 
+    fn entries(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.threads.iter().flat_map(|spec| {
+            spec.roles
+                .iter()
+                .map(|role| (spec.name.as_str(), role.as_str()))
+        })
+    }
+}
+
+/// Fits a [`Layout`] to a component's roles and the machine's cores.
+pub trait Assign {
+    /// Assigns a component's roles to this layout's threads, and checks the layout against the
+    /// machine's cores.
+    ///
+    /// # Errors
+    /// Returns all mismatches together.
+    fn assign(&self, roles: &[&str], cores: &[Core]) -> Result<Assignment, Vec<LayoutError>>;
+
     /// Returns an error for each thread whose core is not in `cores`. This check does not need the
     /// agents to exist yet.
-    pub fn check_cores(&self, cores: &[Core]) -> Vec<LayoutError> {
+    fn check_cores(&self, cores: &[Core]) -> Vec<LayoutError>;
+}
+
+impl Assign for Layout {
+    fn assign(&self, roles: &[&str], cores: &[Core]) -> Result<Assignment, Vec<LayoutError>> {
+        let mut errors = self.check_entries(roles);
+        errors.extend(self.check_cores(cores));
+        let homes: Vec<_> = roles.iter().map(|role| self.home_of(role)).collect();
+        for (role, home) in roles.iter().zip(&homes) {
+            if home.is_none() {
+                let taken = self.entries().map(|(_, entry)| entry.to_owned()).collect();
+                errors.push(LayoutError::RoleWithoutThread {
+                    role: (*role).to_owned(),
+                    taken,
+                });
+            }
+        }
+        if !errors.is_empty() {
+            return Err(errors);
+        }
+        let placed = self.threads.iter().enumerate().map(|(at, spec)| {
+            let mut agents: Vec<_> = (0..roles.len())
+                .filter(|agent| homes[*agent].is_some_and(|home| home.0 == at))
+                .collect();
+            agents.sort_by_key(|agent| (homes[*agent], *agent));
+            Placement {
+                spec: spec.clone(),
+                agents,
+            }
+        });
+        Ok(Assignment {
+            threads: placed
+                .filter(|placement| !placement.agents.is_empty())
+                .collect(),
+        })
+    }
+
+    fn check_cores(&self, cores: &[Core]) -> Vec<LayoutError> {
         let mut errors = Vec::new();
         for spec in &self.threads {
             if let Some(core) = spec.core
@@ -170,14 +187,6 @@ impl Layout {
             }
         }
         errors
-    }
-
-    fn entries(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.threads.iter().flat_map(|spec| {
-            spec.roles
-                .iter()
-                .map(|role| (spec.name.as_str(), role.as_str()))
-        })
     }
 }
 
@@ -263,7 +272,7 @@ mod tests {
 
     #[test]
     fn every_named_layout_takes_a_whole_node() {
-        for name in Layout::NAMES {
+        for name in ["dedicated", "shared-network", "shared", "one-core"] {
             let layout = Layout::named(name, IdleStrategy::BACKOFF).unwrap();
             let placed: usize = by_thread(&layout, &NODE)
                 .iter()

@@ -7,11 +7,9 @@ use crate::idle::IdleStrategy;
 const BLOCKING_OPS_IDLE: IdleStrategy = IdleStrategy::Sleeping { park_ns: 1_000_000 };
 
 impl Layout {
-    /// The names that [`Self::named`] accepts.
-    pub const NAMES: [&'static str; 4] = ["dedicated", "shared-network", "shared", "one-core"];
-
-    /// Returns a predefined layout: one of Aeron's threading modes, extended to all agents of a
-    /// node, or `one-core`, which runs everything on one thread.
+    /// Returns a predefined layout: one of Aeron's threading modes (`dedicated`, `shared-network`
+    /// or `shared`), extended to all agents of a node, or `one-core`, which runs everything on
+    /// one thread.
     ///
     /// `idle` applies to all threads except those for blocking work. Log buffer creation, DNS
     /// lookups and fsyncs have their own threads even in `shared`, so a slow DNS server or disk

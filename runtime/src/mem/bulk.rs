@@ -26,7 +26,7 @@ pub const IS_WIDE: bool = wide::UNIT > WORD;
 /// # Panics
 /// If `into` and `words` differ in length in bytes.
 #[inline]
-pub fn load(words: &[AtomicI32], into: &mut [u8]) {
+pub(crate) fn load(words: &[AtomicI32], into: &mut [u8]) {
     assert_eq!(into.len(), words.len() * WORD, "as many bytes as words");
     let [first, wide, last] = cut(words);
     let (into_first, rest) = into.split_at_mut(first.len() * WORD);
@@ -42,11 +42,11 @@ pub fn load(words: &[AtomicI32], into: &mut [u8]) {
 /// # Panics
 /// If `from` and `words` differ in length in bytes.
 #[inline]
-pub fn store(words: &[AtomicI32], from: &[u8]) {
+pub(crate) fn store(words: &[AtomicI32], from: &[u8]) {
     store_fetching::<0>(words, from);
 }
 
-/// Like [`store`], but also prefetches the memory shortly after `words`. Use it for memory that is
+/// Like `store`, but also prefetches the memory shortly after `words`. Use it for memory that is
 /// filled sequentially.
 ///
 /// # Panics
@@ -73,7 +73,7 @@ fn store_fetching<const AHEAD: usize>(words: &[AtomicI32], from: &[u8]) {
     store_each(last, from_last);
 }
 
-/// Zeroes words of shared memory, with the same guarantees as [`store`].
+/// Zeroes words of shared memory, with the same guarantees as `store`.
 #[inline]
 pub fn clear(words: &[AtomicI32]) {
     clear_fetching::<0>(words);

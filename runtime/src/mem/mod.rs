@@ -32,18 +32,18 @@ pub mod dir_lock;
 pub mod error_log;
 pub mod huge_pages;
 pub mod mark_file;
-pub mod names;
+pub(crate) mod names;
 #[cfg(not(loom))]
-pub mod region;
+pub(crate) mod region;
 #[cfg(loom)]
 #[path = "model.rs"]
-pub mod region;
+pub(crate) mod region;
 pub mod resident;
 pub mod ring;
 pub mod seqlock;
 pub mod space;
 mod span;
-pub mod word;
+mod word;
 
 pub use byte_locks::{ByteLocks, Sharing};
 pub use names::{FileRegions, Pages, RegionMapper, RegionSource};

@@ -15,7 +15,7 @@ use super::atomic::{AtomicI32, AtomicI64};
 pub use super::span::{OutOfRegion, Span};
 
 /// The nominal alignment of a heap region. The model has no addresses.
-pub const REGION_ALIGNMENT: usize = 4096;
+pub(crate) const REGION_ALIGNMENT: usize = 4096;
 
 /// A modelled region; clones share its words.
 #[derive(Clone)]
@@ -141,14 +141,6 @@ impl Region {
 
     /// Nothing to do: a model has no pages.
     pub fn touch(&self) {}
-
-    /// Does nothing, because the model has no file.
-    ///
-    /// # Errors
-    /// Never fails.
-    pub fn flush(&self) -> io::Result<()> {
-        Ok(())
-    }
 
     /// Does nothing, because the model has no file.
     ///

@@ -352,7 +352,7 @@ mod tests {
         copy.part(4096, 64).unwrap().write_out().unwrap();
         assert_eq!(seen.word64(4104).unwrap().load_acquire(), 42);
         assert_eq!(seen.word64(0).unwrap().load_acquire(), 0);
-        copy.flush().unwrap();
+        copy.write_out().unwrap();
         let next = open_copy(&path).unwrap();
         assert_eq!(next.word64(0).unwrap().load_acquire(), 7);
     }

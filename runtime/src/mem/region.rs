@@ -31,7 +31,7 @@ const LAZY_FROM: usize = 1 << 20;
 const UNMAP_STEP: usize = 8 << 20;
 
 /// Alignment of a heap region: a page, so that its spans may be written with `O_DIRECT`.
-pub const REGION_ALIGNMENT: usize = 4096;
+pub(crate) const REGION_ALIGNMENT: usize = 4096;
 
 /// Shared memory: a file mapping, or a zeroed heap block for tests, Miri and the simulator.
 ///
@@ -166,7 +166,7 @@ impl Region {
         })
     }
 
-    /// Touches every page to fault it in. This may block, like [`Self::flush`]. Other threads may
+    /// Touches every page to fault it in. This may block for a long time. Other threads may
     /// write concurrently, so it uses a compare-and-set from 0 to 0, which changes nothing.
     pub fn touch(&self) {
         for offset in (0..self.len & !3).step_by(REGION_ALIGNMENT) {
@@ -266,25 +266,6 @@ impl Region {
                 Err(io::Error::from_raw_os_error(libc::ENOSPC))
             }
             done => done,
-        }
-    }
-
-    /// Writes changed pages to the file and waits until they are on disk. Does nothing for a heap
-    /// block.
-    ///
-    /// This may block for a long time, so call it in a blocking operation or at start-up, never in
-    /// a duty cycle. Other processes see stores to a mapping without it.
-    ///
-    /// # Errors
-    /// Any I/O error from the operating system.
-    pub fn flush(&self) -> io::Result<()> {
-        match &*self.backing {
-            Backing::Mapped { map } => map.flush(),
-            Backing::Heap { .. } | Backing::Anonymous { .. } | Backing::Value { .. } => Ok(()),
-            Backing::Copy { file, .. } => {
-                self.write_out()?;
-                file.sync_data()
-            }
         }
     }
 

@@ -89,13 +89,13 @@ impl Span {
 )]
 pub struct OutOfRegion {
     /// The offset of the access.
-    pub offset: usize,
+    pub(crate) offset: usize,
     /// The length of the access, in bytes.
-    pub len: usize,
+    pub(crate) len: usize,
     /// Alignment the offset must have.
-    pub alignment: usize,
+    pub(crate) alignment: usize,
     /// Length of the region.
-    pub region_len: usize,
+    pub(crate) region_len: usize,
 }
 
 impl OutOfRegion {

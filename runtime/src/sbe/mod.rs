@@ -69,7 +69,7 @@ pub use field::read_enum;
 pub use field::{Field, Nullable};
 pub use message::{Acting, Decode, Encode, Encoded, Message, MessageHeader, Row, Schema};
 pub use read::Reader;
-pub use tail::{Group, GroupIter, Tail, VAR_DATA_LENGTH_MAX};
+pub use tail::{Group, GroupIter, Tail};
 pub use write::Writer;
 
 /// An error from decoding an SBE message.

@@ -6,14 +6,14 @@ use std::fmt;
 use super::{Acting, Decode, Encode, Malformed, Reader, TooSmall, Writer};
 
 /// The longest variable data of Aeron's schemas, in bytes (06 §1).
-pub const VAR_DATA_LENGTH_MAX: usize = 1_073_741_824;
+pub(crate) const VAR_DATA_LENGTH_MAX: usize = 1_073_741_824;
 
 const LENGTH_WORD: usize = size_of::<u32>();
 const GROUP_HEADER_LENGTH: usize = 2 * size_of::<u16>();
 
 /// The type of a variable-length part: `&str` (US-ASCII), `&[u8]`, or a [`Group`].
 ///
-/// Decoding borrows from the message. A part with more than [`VAR_DATA_LENGTH_MAX`] bytes or more
+/// Decoding borrows from the message. A part with more than `VAR_DATA_LENGTH_MAX` bytes or more
 /// than 65,534 entries has an `encoded_len` of `usize::MAX`, so it fits in no buffer.
 pub trait Tail<'a>: Copy {
     /// The decoded value of a part that the sender's schema version does not have.
@@ -107,7 +107,7 @@ impl<'a, E> From<&'a [E]> for Group<'a, E> {
 
 impl<'a, E> Group<'a, E> {
     /// The number of entries.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match &self.source {
             Source::Entries(entries) => entries.len(),
             Source::Received(received) => usize::from(received.left),

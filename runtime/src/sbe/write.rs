@@ -38,7 +38,7 @@ impl<'b> Writer<'b> {
 
     /// Writes `text`, replacing each non-ASCII byte with `?`. Aeron does the same for each
     /// non-ASCII character (06 §1 rule 3).
-    pub fn put_ascii(&mut self, text: &str) -> Result<(), TooSmall> {
+    pub(crate) fn put_ascii(&mut self, text: &str) -> Result<(), TooSmall> {
         let target = self.advance(text.len())?;
         target.copy_from_slice(text.as_bytes());
         if !text.is_ascii() {
@@ -50,7 +50,7 @@ impl<'b> Writer<'b> {
     }
 
     /// Writes the length word of variable data.
-    pub fn put_length(&mut self, length: usize) -> Result<(), TooSmall> {
+    pub(crate) fn put_length(&mut self, length: usize) -> Result<(), TooSmall> {
         let length = u32::try_from(length).map_err(|_| self.refusal)?;
         self.put(&length.to_le_bytes())
     }

@@ -86,17 +86,12 @@ impl Place {
 // What only the simulations of Taranis's own crates need.
 impl Place {
     /// Returns the id of the process.
-    pub fn process(&self) -> ProcessId {
+    pub(crate) fn process(&self) -> ProcessId {
         self.process
     }
 
-    /// Returns the id of the process's host.
-    pub fn host(&self) -> HostId {
-        self.host
-    }
-
     /// Returns a mapper for the host's shared-memory files.
-    pub fn names(&self) -> RegionMapper {
+    pub(crate) fn names(&self) -> RegionMapper {
         RegionMapper::new(self.name_source())
     }
 

@@ -56,9 +56,9 @@ pub(super) fn happens(rng: &mut Rng, ppm: u32) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delay {
     /// The minimum delay, in nanoseconds.
-    pub least_ns: u64,
+    pub(crate) least_ns: u64,
     /// The maximum delay, in nanoseconds. It must be at least `least_ns`.
-    pub most_ns: u64,
+    pub(crate) most_ns: u64,
 }
 
 impl Delay {

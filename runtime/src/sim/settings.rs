@@ -101,7 +101,7 @@ pub struct Sockets {
     /// Largest buffer granted (`net.core.rmem_max`, `wmem_max`), in bytes.
     pub largest_buffer_bytes: usize,
     /// How long a byte occupies the send buffer, in picoseconds (800: a 10 Gbit/s device).
-    pub byte_ps: u64,
+    pub(crate) byte_ps: u64,
     /// The probability that a send fails with `EAGAIN` despite free space, in parts per million.
     pub refused_ppm: u32,
     /// The probability that a socket lacks `UDP_SEGMENT`, so that a send of several datagrams may
@@ -132,7 +132,7 @@ impl Default for Sockets {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Disk {
     /// The latency of a read.
-    pub read: Delay,
+    pub(crate) read: Delay,
     /// The latency of a buffered write.
     pub buffered_write: Delay,
     /// The latency of a direct or durable write.
@@ -146,7 +146,7 @@ pub struct Disk {
     /// The probability of a short write.
     pub short_ppm: u32,
     /// The probability that a read, write or fsync fails with `EIO` and has no effect.
-    pub failing_ppm: u32,
+    pub(crate) failing_ppm: u32,
     /// The disk's capacity in bytes. Beyond it, allocations and writes fail with `ENOSPC`.
     pub capacity_bytes: u64,
 }

@@ -21,14 +21,14 @@ use super::{
     schedule::{self, Schedule},
     settings::{Link, Settings},
     trace::Sink,
-    words::{Memory, Words},
+    words::Memory,
     world::{Watch, World},
 };
 use crate::{
     clock::Now,
     invoker::Invoker,
     io::{Entry, IoFailure, Opening},
-    mem::{Region, RegionMapper},
+    mem::RegionMapper,
     sim::{FileDamage, SimAction},
 };
 
@@ -233,7 +233,7 @@ impl Simulation {
     }
 
     /// Injects a bug for a checker to find: `memory` may alter values stored to the shared-memory
-    /// words that are traced (see `watch`). It must not use the simulation.
+    /// words that are traced (see `watch_created`). It must not use the simulation.
     pub fn let_memory_fail(&mut self, memory: Memory) {
         self.world.with(|world| world.memory = Some(memory));
     }
@@ -315,15 +315,6 @@ impl Simulation {
     /// stores are traced as events. It must not use the simulation.
     pub fn watch_created(&mut self, watch: Watch) {
         self.world.with(|world| world.watch = Some(watch));
-    }
-
-    /// Traces stores to the given words of a region as events, under `label`.
-    ///
-    /// # Panics
-    /// If the words are out of bounds.
-    pub fn watch(&mut self, host: HostId, label: &str, region: &Region, words: Words) {
-        self.world
-            .with(|world| world.watch_words(host, label, region, words));
     }
 
     /// Shared memory of a host, for start-up code and checkers.

@@ -24,8 +24,8 @@ use super::{
 };
 use crate::{
     clock::Now,
-    halt::{Cause, Halt, request_with_cause},
-    io::{IoFailure, Outcome, Ticket, blocking::LOOK_AGAIN_NS},
+    halt::{Cause, Halt, HaltSetup as _, request_with_cause},
+    io::{IoFailure, Outcome, Ticket, TicketBits as _, blocking::LOOK_AGAIN_NS},
     mem::Region,
     wakers::Wakers,
 };

@@ -13,7 +13,7 @@ use crate::io::{Disk, Entry, MemoryDisk};
 #[derive(Clone, Debug, Default)]
 pub struct ForgetfulDisk {
     /// The content that processes read (the page cache).
-    pub seen: MemoryDisk,
+    pub(crate) seen: MemoryDisk,
     /// The content that survives a power failure.
     pub device: MemoryDisk,
     written: Vec<(PathBuf, u64, Vec<u8>)>,

@@ -182,12 +182,10 @@ pub struct HeldNet {
 pub struct HeldSend {
     /// The ticket that identifies the completion.
     pub ticket: Ticket,
-    /// The socket.
-    pub socket: Socket,
     /// The bytes, as they are when the test takes them.
     pub bytes: Vec<u8>,
     /// Length of each datagram but the last; `None` for a single one.
-    pub segment: Option<u16>,
+    pub(crate) segment: Option<u16>,
     /// The destination, or `None` on a connected socket.
     pub to: Option<SocketAddr>,
 }
@@ -234,7 +232,6 @@ impl HeldNet {
         sends
             .map(|send| HeldSend {
                 ticket: send.ticket,
-                socket: send.socket,
                 bytes: match send.payload {
                     Payload::Small { at, len } => small[at..at + len].to_vec(),
                     Payload::Span(span) => {

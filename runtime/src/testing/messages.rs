@@ -86,7 +86,7 @@ pub fn row<'r>(table: &'r [Row], bytes: &[u8]) -> Option<&'r Row> {
 
 /// Formats a message's fields as vectors do: as `Debug`, without `Some(…)` and the type names of
 /// group entries. Returns `None` if the bytes are malformed.
-pub fn text(row: &Row, bytes: &[u8]) -> Option<String> {
+pub(crate) fn text(row: &Row, bytes: &[u8]) -> Option<String> {
     let mut debug = String::new();
     assert!((row.print)(bytes, &mut debug).ok()?.is_ok());
     let mut text = debug.replace("Some(", "").replace(')', "");
@@ -109,7 +109,7 @@ fn entry_name(text: &str) -> Option<(usize, usize)> {
 }
 
 /// Decodes and encodes again. `None` if the bytes are malformed.
-pub fn recode(row: &Row, bytes: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn recode(row: &Row, bytes: &[u8]) -> Option<Vec<u8>> {
     let mut buffer = vec![0xEE; bytes.len() + 1024];
     let length = match (row.recode)(bytes, &mut buffer).ok()? {
         Ok(length) => length,
@@ -220,7 +220,7 @@ pub fn check_noise(table: &[Row]) {
 }
 
 /// Checks that arbitrary bytes are either rejected or survive a round trip. Fuzz targets use this.
-pub fn check_any(table: &[Row], bytes: &[u8]) {
+pub(crate) fn check_any(table: &[Row], bytes: &[u8]) {
     let Some(row) = row(table, bytes) else { return };
     let Some(read) = text(row, bytes) else { return };
     let Some(again) = recode(row, bytes) else {

@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn data_wakes_every_armed_descriptor_once() {
         let (directory, wakers) = (FreshDir::in_shm("wake-descriptor"), Wakers::new());
-        wakers.open_gate(directory.path()).unwrap();
+        wakers.open_gate(directory.path(), false).unwrap();
         let clients = [1, 2].map(|id| {
             let driver = RemoteWaker::find(&RegionMapper::of_files(), directory.path(), id);
             (WakeDescriptor::new().unwrap(), driver.unwrap())

@@ -21,30 +21,6 @@ impl<const COUNT: usize> EventFds<COUNT> {
         eventfd.map(AsRawFd::as_raw_fd)
     }
 
-    /// Waits for at most `max_ns` until the eventfd of slot `at` is readable, and resets it.
-    pub(super) fn wait(&self, at: usize, max_ns: u64) {
-        let Some(fd) = self.descriptor(at) else {
-            return;
-        };
-        let mut poll = libc::pollfd {
-            fd,
-            events: libc::POLLIN,
-            revents: 0,
-        };
-        let timeout = libc::timespec {
-            tv_sec: (max_ns / 1_000_000_000) as _,
-            tv_nsec: (max_ns % 1_000_000_000) as libc::c_long,
-        };
-        let mut rings = 0_u64;
-        // SAFETY: the poll entry, the timeout and the 8-byte buffer outlive the calls, and there is
-        // no signal mask. An error (a signal) only ends the wait early, and the read does not
-        // block.
-        unsafe {
-            libc::ppoll(&raw mut poll, 1, &raw const timeout, std::ptr::null());
-            libc::read(fd, (&raw mut rings).cast(), size_of::<u64>());
-        }
-    }
-
     /// Signals the eventfd of slot `at`. A simulated thread has no eventfd and needs no signal.
     pub(super) fn wake(&self, at: usize) {
         let Some(Some(eventfd)) = self.eventfds[at].get() else {

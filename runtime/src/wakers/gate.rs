@@ -404,7 +404,7 @@ mod tests {
     fn a_client_wakes_only_waiting_workers() {
         let directory = FreshDir::in_shm("gate");
         let wakers = Wakers::new();
-        wakers.open_gate(directory.path()).unwrap();
+        wakers.open_gate(directory.path(), false).unwrap();
         let client = remote_waker(directory.path(), 7).unwrap();
         let (worker, helper) = (
             wakers.register(Listener::Worker).unwrap(),
@@ -426,7 +426,7 @@ mod tests {
     fn an_ipc_message_wakes_only_threads_that_have_clients() {
         let directory = FreshDir::in_shm("gate-readers");
         let wakers = Wakers::new();
-        wakers.open_gate(directory.path()).unwrap();
+        wakers.open_gate(directory.path(), false).unwrap();
         let client = remote_waker(directory.path(), 7).unwrap();
         let waker = wakers.register(Listener::Worker).unwrap();
         waker.announce();
@@ -443,7 +443,7 @@ mod tests {
     fn a_client_with_a_remote_waker_is_known_until_it_drops_it() {
         let directory = FreshDir::in_shm("gate-guests");
         let wakers = Wakers::new();
-        wakers.open_gate(directory.path()).unwrap();
+        wakers.open_gate(directory.path(), false).unwrap();
         let waker_registry = wakers.waker_registry();
         let client = remote_waker(directory.path(), 7).unwrap();
         assert!(waker_registry.knows(7) && !waker_registry.knows(8));
@@ -455,7 +455,7 @@ mod tests {
     fn a_freed_slot_goes_to_a_client_that_had_none() {
         let directory = FreshDir::in_shm("gate-slots");
         let wakers = Wakers::new();
-        wakers.open_gate(directory.path()).unwrap();
+        wakers.open_gate(directory.path(), false).unwrap();
         let waker_registry = wakers.waker_registry();
         let connect = |id| remote_waker(directory.path(), id).unwrap();
         let first: Vec<_> = (1..=CLIENT_SLOTS_MAX as i64).map(connect).collect();
@@ -475,7 +475,7 @@ mod tests {
     fn a_client_on_a_thread_of_the_driver_leaves_the_wake_up_to_that_thread() {
         let directory = FreshDir::in_shm("gate-home");
         let (wakers, others) = (Wakers::new(), Wakers::new());
-        wakers.open_gate(directory.path()).unwrap();
+        wakers.open_gate(directory.path(), false).unwrap();
         let client = remote_waker(directory.path(), 7).unwrap();
         let waker = wakers.register(Listener::Worker).unwrap();
         others.waker_registry().take_in(&client);
@@ -510,7 +510,7 @@ mod tests {
     fn a_directory_with_a_gate_holds_only_regular_files() {
         let directory = FreshDir::in_shm("gate-copy");
         let wakers = Wakers::new();
-        wakers.open_gate(directory.path()).unwrap();
+        wakers.open_gate(directory.path(), false).unwrap();
         for entry in std::fs::read_dir(directory.path()).unwrap() {
             assert!(entry.unwrap().file_type().unwrap().is_file());
         }

@@ -50,7 +50,7 @@ pub use self::{
 /// The set of wakers of a node's threads. Clones share the same set.
 ///
 /// ```
-/// use taranis_runtime::{wakers::{Wakers, Listener}, halt::Halt};
+/// use taranis_runtime::{wakers::{Wakers, Listener}, halt::{Halt, HaltSetup as _}};
 ///
 /// let wakers = Wakers::new();
 /// let halt = Halt::with_wakers(&wakers);
@@ -156,20 +156,13 @@ impl Wakers {
     /// `directory` is the Aeron directory of the node's driver, which owns the files that are
     /// created there ([`GATE_FILES`]).
     ///
-    /// # Errors
-    /// Returns the operating system's error. The threads then poll for those clients' work.
-    pub fn open_gate(&self, directory: &Path) -> io::Result<()> {
-        self.open_gate_with(directory, false)
-    }
-
-    /// Lets clients in other processes wake the threads, like `open_gate`. With `named_pipe`, the
-    /// wake-up pipe gets a name in the directory. Clients of other users and in other containers
-    /// can then wake the threads too, but a program that reads every file of the directory blocks
-    /// on that pipe.
+    /// With `named_pipe`, the wake-up pipe gets a name in the directory. Clients of other users and
+    /// in other containers can then wake the threads too, but a program that reads every file of
+    /// the directory blocks on that pipe.
     ///
     /// # Errors
     /// Returns the operating system's error. The threads then poll for those clients' work.
-    pub fn open_gate_with(&self, directory: &Path, named_pipe: bool) -> io::Result<()> {
+    pub fn open_gate(&self, directory: &Path, named_pipe: bool) -> io::Result<()> {
         if let Some(shared) = &self.shared {
             // A node has only one driver, so only the first call's page and pipe are kept.
             let _ = shared.gate.set(Gate::make(directory, named_pipe)?);
@@ -199,7 +192,7 @@ impl Wakers {
     }
 
     /// Wakes all parked threads, for example because the node is stopping.
-    pub fn wake_all(&self) {
+    pub(crate) fn wake_all(&self) {
         if let Some(shared) = &self.shared {
             shared.notify(u64::MAX);
         }
@@ -207,14 +200,6 @@ impl Wakers {
 }
 
 impl Waker {
-    /// Creates a waker that no other thread can wake, so that its waits always time out. It is for
-    /// threads that do not wake each other.
-    pub fn detached() -> Self {
-        let shared = Arc::<SharedState>::default();
-        shared.taken.store(1, Ordering::Relaxed);
-        Self::of(&shared, 0)
-    }
-
     fn of(shared: &Arc<SharedState>, slot: usize) -> Self {
         Self {
             shared: Arc::clone(shared),
@@ -248,13 +233,6 @@ impl Waker {
         !self.shared.waiting.is_announced(bit) || gate.is_some_and(|gate| !gate.is_announced(bit))
     }
 
-    /// Parks a thread that has no I/O backend until it is woken, for at most `max_ns`. Call this
-    /// after the final check found no work and [`Self::is_woken`] returned `false`, and call
-    /// [`Self::withdraw`] afterwards.
-    pub fn wait(&self, max_ns: u64) {
-        self.shared.eventfds.wait(self.slot, max_ns);
-    }
-
     /// Withdraws the announcement, because the thread has found work or has finished parking.
     pub fn withdraw(&self) {
         if let Some(gate) = self.gate() {
@@ -273,7 +251,7 @@ impl Waker {
 
     /// Wakes the threads that perform blocking operations and fsyncs, after this thread has
     /// requested one.
-    pub fn wake_helpers(&self) {
+    pub(crate) fn wake_helpers(&self) {
         // Relaxed: a thread registers its `Listener` before it parks for the first time.
         let helping = self.shared.helping.load(Ordering::Relaxed);
         self.notify(helping);

@@ -94,11 +94,6 @@ impl WakerRegistry {
         }
     }
 
-    /// Returns whether a client may write to shared memory without sending a wake-up.
-    pub fn has_strangers(&self) -> bool {
-        self.clients().is_none_or(Clients::may_need_polling)
-    }
-
     /// Wakes the threads for blocking work, after an agent has put a request into a queue that an
     /// agent on such a thread serves.
     pub fn wake_helpers(&self) {
@@ -125,8 +120,9 @@ mod tests {
 
     #[test]
     fn the_registry_knows_only_registered_clients_and_tracks_whether_there_are_others() {
-        let waker_registry = Wakers::new().waker_registry();
-        assert!(waker_registry.has_strangers(), "nobody knows");
+        let wakers = Wakers::new();
+        let waker_registry = wakers.waker_registry();
+        assert!(wakers.has_polled_clients(), "nobody knows");
         waker_registry.welcome(7);
         waker_registry.welcome(7);
         waker_registry.welcome(9);
@@ -135,16 +131,17 @@ mod tests {
             [true, false, true]
         );
         waker_registry.expect_strangers(false);
-        assert!(!waker_registry.has_strangers());
+        assert!(!wakers.has_polled_clients());
         waker_registry.expect_strangers(true);
-        assert!(waker_registry.has_strangers());
+        assert!(wakers.has_polled_clients());
     }
 
     #[test]
     fn without_wakers_unknown_clients_are_always_assumed() {
-        let waker_registry = Wakers::none().waker_registry();
+        let wakers = Wakers::none();
+        let waker_registry = wakers.waker_registry();
         waker_registry.welcome(7);
         waker_registry.expect_strangers(false);
-        assert!(waker_registry.has_strangers() && !waker_registry.knows(7));
+        assert!(wakers.has_polled_clients() && !waker_registry.knows(7));
     }
 }

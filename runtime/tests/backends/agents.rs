@@ -8,10 +8,10 @@ use std::{
 use crossbeam_channel::{Receiver, Sender, bounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{
-        BlockingOp, Durability, FileAccess, Interest, Opening, Outcome, Socket, SocketOptions,
-        Ticket,
+        BlockingOp, Completions as _, Durability, FileAccess, Interest, Opening, Outcome, Socket,
+        SocketOptions, Ticket, UdpOps as _,
     },
     mem::Region,
 };
@@ -61,7 +61,7 @@ impl Datagrams {
             let number = datagram.bytes.try_into().expect("four bytes");
             self.arrived.push(u32::from_le_bytes(number));
         }
-        for completion in cycle.mail.take_completions() {
+        for completion in cycle.mail.drain() {
             match completion.outcome {
                 Outcome::Socket(token) => {
                     assert!(self.tickets.contains(&completion.ticket));
@@ -95,7 +95,7 @@ impl Agent for Datagrams {
                 options: SocketOptions::UNICAST,
             };
             self.tickets
-                .push(cycle.blocking_ops.ask(blocking_op).map_err(Fault::stop)?);
+                .push(cycle.blocking_ops().ask(blocking_op).map_err(Fault::stop)?);
         }
         Ok(())
     }
@@ -193,12 +193,12 @@ impl Writer {
     fn on(&mut self, outcome: Outcome, cycle: &mut Cycle<'_>) -> Result<Option<WorkStatus>, Fault> {
         match (&mut self.state, outcome) {
             (Step::Opening, Outcome::File(token)) => {
-                let file = cycle.files.adopt(token).expect("room");
+                let file = cycle.files().adopt(token).expect("room");
                 for page in 0..self.pages {
                     let span = self.source.span(page * PAGE, PAGE).expect("inside");
                     let at = (page * PAGE) as u64;
                     cycle
-                        .files
+                        .files()
                         .write(file, span, at, Durability::Taken)
                         .map_err(Fault::stop)?;
                 }
@@ -211,18 +211,18 @@ impl Writer {
                 *left -= 1;
                 if *left == 0 {
                     let file = *file;
-                    cycle.files.sync(file).map_err(Fault::stop)?;
+                    cycle.files().sync(file).map_err(Fault::stop)?;
                     self.state = Step::Syncing { file };
                 }
             }
             (Step::Syncing { file }, Outcome::Done) => {
                 let file = *file;
                 let span = self.target.span(0, self.pages * PAGE).expect("inside");
-                cycle.files.read(file, span, 0).map_err(Fault::stop)?;
+                cycle.files().read(file, span, 0).map_err(Fault::stop)?;
                 self.state = Step::Reading { file };
             }
             (Step::Reading { file }, Outcome::Moved(bytes)) => {
-                cycle.files.release(*file);
+                cycle.files().release(*file);
                 let (mut wrote, mut read) = (vec![0; bytes], vec![0; bytes]);
                 self.source.read(0, &mut wrote).expect("inside");
                 self.target.read(0, &mut read).expect("inside");
@@ -258,16 +258,12 @@ impl Agent for Writer {
             access: self.access,
             opening,
         };
-        cycle.blocking_ops.ask(blocking_op).map_err(Fault::stop)?;
+        cycle.blocking_ops().ask(blocking_op).map_err(Fault::stop)?;
         Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let outcomes: Vec<_> = cycle
-            .mail
-            .take_completions()
-            .map(|done| done.outcome)
-            .collect();
+        let outcomes: Vec<_> = cycle.mail.drain().map(|done| done.outcome).collect();
         let work = outcomes.len();
         for outcome in outcomes {
             if let Some(turn) = self.on(outcome, cycle)? {

@@ -14,10 +14,10 @@ use std::{
 use crossbeam_channel::{Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, Rng},
-    halt::Halt,
+    cycle::{Cycle, CycleIo as _, Rng},
+    halt::{Halt, HaltSetup as _},
     invoker::{CycleStatus, Invoker},
-    io::{BlockingOp, Interest, Outcome, SocketOptions},
+    io::{BlockingOp, Completions as _, Interest, Outcome, SocketOptions, UdpOps as _},
     mem::{RegionMapper, Word64},
     testing::{FreshDir, TIMEOUT, until},
     wakers::{Listener, RemoteWaker, Wakers},
@@ -47,19 +47,19 @@ impl Agent for Counting {
     }
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
-        cycle.waker_registry.expect_strangers(false);
+        cycle.waker_registry().expect_strangers(false);
         cycle.net.watch(self.stream.clone());
         for _ in 0..self.sockets {
             let (local, options) = ((Ipv4Addr::LOCALHOST, 0).into(), SocketOptions::UNICAST);
             let bind = BlockingOp::Bind { local, options };
-            cycle.blocking_ops.ask(bind).unwrap();
+            cycle.blocking_ops().ask(bind).unwrap();
         }
         Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let mut work = cycle.mail.datagrams().count() + self.shared.input.fetch_set(0) as usize;
-        for completion in cycle.mail.take_completions() {
+        for completion in cycle.mail.drain() {
             if let Outcome::Socket(token) = completion.outcome {
                 self.bound.send(token.local_address()).unwrap();
                 cycle.net.adopt(token, Interest::Receive).unwrap();
@@ -160,7 +160,7 @@ impl EventLoop {
 pub(crate) fn each_kind_of_event_makes_the_descriptor_readable(make: Make) {
     for sockets in [1, 2] {
         let (wakers, directory) = (Wakers::new(), FreshDir::in_shm("event-loop"));
-        wakers.open_gate(directory.path()).unwrap();
+        wakers.open_gate(directory.path(), false).unwrap();
         let mut it = EventLoop::new(make, &wakers, sockets);
         let other = wakers.register(Listener::Worker).unwrap();
         let client = RemoteWaker::find(&RegionMapper::of_files(), directory.path(), 7).unwrap();

@@ -9,9 +9,10 @@ use std::{
 
 use io_uring::{EnterFlags, IoUring};
 use taranis_runtime::{
+    cycle::CycleIo as _,
     invoker::BackendMaker,
     io::{
-        BlockingOpCounter, Durability, FileAccess, Interest, Opening,
+        BlockingOpCounter, Durability, FileAccess, Interest, Opening, UdpOps as _,
         uring::{DormantRing, RingBackend, RingSizes},
     },
     mem::{Region, RegionMapper},
@@ -277,7 +278,7 @@ fn no_kernel_worker_starts_whatever_is_done() {
             for file in &files[..if page < 4 { 4 } else { 1 }] {
                 let at = 2 * (page * PAGE) as u64;
                 let write = cycle
-                    .files
+                    .files()
                     .write(*file, span.clone(), at, Durability::OnDisk);
                 tickets.push(write.unwrap());
             }
@@ -291,10 +292,10 @@ fn no_kernel_worker_starts_whatever_is_done() {
     let tickets = seats.turn(0, move |cycle| {
         let reads = files.map(|file| {
             let span = region.span(0, 7 * PAGE).unwrap();
-            cycle.files.read(file, span, 0).unwrap()
+            cycle.files().read(file, span, 0).unwrap()
         });
         for file in files {
-            cycle.files.sync(file).unwrap();
+            cycle.files().sync(file).unwrap();
         }
         reads
     });

@@ -5,12 +5,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, Rng},
+    cycle::{Cycle, CycleIo as _, Rng},
     halt::Halt,
     invoker::{BackendMaker, CycleStatus, Invoker},
     io::{
-        BlockingOp, File, FileAccess, FileToken, Interest, IoFailure, IoWork, Opening, Outcome,
-        Socket, SocketOptions, Ticket, refused_sockets,
+        BlockingOp, Completions as _, File, FileAccess, FileToken, Interest, IoFailure, IoWork,
+        Opening, Outcome, Socket, SocketOptions, Ticket, UdpOps as _,
     },
 };
 
@@ -190,7 +190,7 @@ impl ScriptedAgents {
     }
 
     pub(crate) fn ask(&mut self, seat: usize, blocking_op: BlockingOp) -> Outcome {
-        let ticket = self.turn(seat, |cycle| cycle.blocking_ops.ask(blocking_op).unwrap());
+        let ticket = self.turn(seat, |cycle| cycle.blocking_ops().ask(blocking_op).unwrap());
         self.outcome(seat, ticket)
     }
 
@@ -235,7 +235,7 @@ impl ScriptedAgents {
         opening: Opening,
     ) -> File {
         let token = self.token(seat, path, access, opening);
-        self.turn(seat, |cycle| cycle.files.adopt(token).unwrap())
+        self.turn(seat, |cycle| cycle.files().adopt(token).unwrap())
     }
 
     /// Opens a file, but does not register it with the agent for I/O.
@@ -278,10 +278,10 @@ impl Agent for ScriptedAgent {
             };
             self.report.send(AgentEvent::Datagram(arrived)).unwrap();
         }
-        for socket in refused_sockets(cycle.mail) {
+        for socket in cycle.mail.refused_sockets() {
             self.report.send(AgentEvent::Refusal(*socket)).unwrap();
         }
-        for done in cycle.mail.take_completions() {
+        for done in cycle.mail.drain() {
             let seen = AgentEvent::Completion(done.ticket, done.outcome);
             self.report.send(seen).unwrap();
         }

@@ -13,13 +13,13 @@ use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
-    cycle::{Cycle, Rng},
+    cycle::{Cycle, CycleIo as _, Queues, Rng},
     halt::{Halt, HaltReason},
     idle::IdleStrategy,
     invoker::{BackendMaker, Invoker},
     io::{
-        BlockingOp, BlockingWorker, FileAccess, Interest, Opening, Outcome, SocketOptions,
-        plain::PlainBackend,
+        BlockingOp, BlockingWorker, Completions as _, FileAccess, Interest, Opening, Outcome,
+        SocketOptions, UdpOps as _, plain::PlainBackend,
     },
     mem::RegionMapper,
     pin::{Core, allowed_cores, pin_current_thread, present_cores},
@@ -404,7 +404,7 @@ impl Agent for PanickingAgent {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         let (local, options) = ((Ipv4Addr::LOCALHOST, 0).into(), SocketOptions::UNICAST);
         cycle
-            .blocking_ops
+            .blocking_ops()
             .ask(BlockingOp::Bind { local, options })
             .unwrap();
         let file = BlockingOp::OpenFile {
@@ -412,20 +412,23 @@ impl Agent for PanickingAgent {
             access: FileAccess::Buffered,
             opening: Opening::OrEmpty,
         };
-        cycle.blocking_ops.ask(file).unwrap();
+        cycle.blocking_ops().ask(file).unwrap();
         Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         assert!(self.holds < 2, "planned");
-        for done in cycle.mail.take_completions() {
+        let Queues {
+            mail, net, files, ..
+        } = cycle.queues();
+        for done in mail.drain() {
             match done.outcome {
                 Outcome::Socket(token) => {
                     self.report.send(token.local_address()).unwrap();
-                    cycle.net.adopt(token, Interest::Receive).unwrap();
+                    net.adopt(token, Interest::Receive).unwrap();
                 }
                 Outcome::File(token) => {
-                    cycle.files.adopt(token).unwrap();
+                    files.adopt(token).unwrap();
                 }
                 other => panic!("{other:?}"),
             }
@@ -551,12 +554,10 @@ impl Agent for RequestingAgent {
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        self.report
-            .send(cycle.mail.take_completions().count())
-            .unwrap();
+        self.report.send(cycle.mail.drain().count()).unwrap();
         let path = PathBuf::from("/nowhere/to/be/found");
         cycle
-            .blocking_ops
+            .blocking_ops()
             .ask(BlockingOp::OpenShared { path })
             .unwrap();
         Ok(WorkStatus::Worked(1))

@@ -6,11 +6,13 @@ use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     clock::Now,
-    cycle::{Cycle, Rng},
-    halt::Halt,
+    cycle::{Cycle, CycleIo as _, Rng},
+    halt::{Halt, HaltSetup as _},
     idle::IdleStrategy,
     invoker::{CycleStatus, Invoker},
-    io::{BlockingOp, Interest, IoWork, Outcome, Socket, SocketOptions},
+    io::{
+        BlockingOp, Completions as _, Interest, IoWork, Outcome, Socket, SocketOptions, UdpOps as _,
+    },
     mem::{RegionMapper, Word32},
     runner::{Runners, ThreadPlan},
     testing::FreshDir,
@@ -108,7 +110,7 @@ pub(crate) fn a_thread_that_worked_wakes_a_parked_thread(make: Make) {
 /// them.
 pub(crate) fn a_client_in_another_process_wakes_a_parked_thread(make: Make) {
     let (ball, wakers, directory) = (Word32::alone(0), Wakers::new(), FreshDir::in_shm("gate"));
-    wakers.open_gate(directory.path()).unwrap();
+    wakers.open_gate(directory.path(), false).unwrap();
     let player = Box::new(Player {
         side: 0,
         ball: ball.clone(),
@@ -154,7 +156,7 @@ impl Agent for LateWork {
 /// It then sends no wake-up, and the first check for work finds nothing.
 pub(crate) fn an_append_that_appears_late_is_found_before_the_park(make: Make) {
     let (polls, wakers, directory) = (Word32::alone(-1), Wakers::new(), FreshDir::in_shm("late"));
-    wakers.open_gate(directory.path()).unwrap();
+    wakers.open_gate(directory.path(), false).unwrap();
     let agent = Box::new(LateWork {
         polls: polls.clone(),
     });
@@ -193,14 +195,14 @@ impl Agent for Echo {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         let (local, options) = ((Ipv4Addr::LOCALHOST, 0).into(), SocketOptions::UNICAST);
         cycle
-            .blocking_ops
+            .blocking_ops()
             .ask(BlockingOp::Bind { local, options })
             .unwrap();
         Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        for done in cycle.mail.take_completions() {
+        for done in cycle.mail.drain() {
             if let Outcome::Socket(token) = done.outcome {
                 self.report.send(token.local_address()).unwrap();
                 self.socket = Some(cycle.net.adopt(token, Interest::Receive).unwrap());
@@ -263,7 +265,7 @@ impl Agent for Idler {
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        cycle.waker_registry.expect_strangers(false);
+        cycle.waker_registry().expect_strangers(false);
         let now_ns = cycle.now.mono_ns;
         let until_ns = *self.until_ns.get_or_insert(now_ns + self.for_ns);
         self.turns += 1;

@@ -3,7 +3,7 @@
 use loom::thread;
 use taranis_runtime::mem::{
     Region, Word64,
-    counters::{CountersManager, METADATA_RECORD_LEN, VALUE_RECORD_LEN},
+    counters::{CountersAccess as _, CountersManager, METADATA_RECORD_LEN, VALUE_RECORD_LEN},
 };
 
 use crate::explore;
@@ -47,13 +47,13 @@ fn a_reused_id_is_never_mistaken_for_its_previous_counter() {
         let reader = manager.reader();
         let id = manager.allocate(0, 7, b"", "").unwrap();
         manager.set_registration_id(id, 1).unwrap();
-        manager.owned(id).unwrap().set(10);
+        manager.atomic(id).unwrap().set(10);
         let last = reader.readable(id).unwrap();
         let reusing = thread::spawn(move || {
             manager.free(0, id).unwrap();
             let id = manager.allocate(0, 8, b"", "").unwrap();
             manager.set_registration_id(id, 2).unwrap();
-            manager.owned(id).unwrap().set(20);
+            manager.atomic(id).unwrap().set(20);
         });
         if let Some(value) = last.get_if_alive() {
             assert_eq!(value, 10);
@@ -76,7 +76,7 @@ fn a_reader_of_a_value_sees_what_was_stored_before_it() {
         let mut manager = manager();
         let reader = manager.reader();
         let id = manager.allocate(0, 7, b"", "").unwrap();
-        let position = manager.owned(id).unwrap();
+        let position = manager.atomic(id).unwrap();
         let other = Word64::alone(0);
         let stored = other.clone();
         let moving = thread::spawn(move || {

@@ -103,7 +103,6 @@ fn a_lapped_receiver_gets_an_error_and_continues_with_new_messages() {
         transmitter.transmit(n, &[n as u8; 8]).unwrap();
     }
     assert_eq!(next(&mut receiver), Err(ReceiveError::Lapped));
-    assert_eq!(receiver.lapped_count(), 1);
     assert_eq!(next(&mut receiver), Ok(None));
     transmitter.transmit(10, b"new").unwrap();
     assert_eq!(next(&mut receiver), Ok(Some((10, b"new".to_vec()))));

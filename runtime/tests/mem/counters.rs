@@ -1,7 +1,7 @@
 //! Tests of counters (spec 01 §5, 02 §7.1).
 
 use proptest::prelude::*;
-use taranis_runtime::mem::counters::HeldCounter;
+use taranis_runtime::mem::counters::{CountersAccess as _, HeldCounter};
 use taranis_runtime::mem::{
     Region,
     counters::{CountersFull, CountersManager, CountersReader, NotAllocated, State},
@@ -28,7 +28,7 @@ fn values_and_metadata_have_aerons_layout() {
     manager.set_registration_id(id, 5).unwrap();
     manager.set_owner_id(id, 6).unwrap();
     manager.set_reference_id(id, 7).unwrap();
-    manager.owned(id).unwrap().set(4);
+    manager.atomic(id).unwrap().set(4);
     let value = |offset: usize| values.word64(128 + offset).unwrap().load_acquire();
     assert_eq!((value(0), value(8), value(16), value(24)), (4, 5, 6, 7));
     let word = |offset: usize| metadata.word32(512 + offset).unwrap().load_acquire();
@@ -72,15 +72,16 @@ fn labels_are_replaced_and_appended_to() {
         .allocate(0, 1, b"", "client-heartbeat: id=5")
         .unwrap();
     let label = manager.reader().label(id).unwrap();
+    let text = || manager.reader().get(id).unwrap().label();
     label.append(" name=");
     label.append("é");
-    assert_eq!(label.text(), "client-heartbeat: id=5 name=é");
+    assert_eq!(text(), "client-heartbeat: id=5 name=é");
     label.append(&"z".repeat(400));
-    assert_eq!(label.text().len(), 380);
+    assert_eq!(text().len(), 380);
     label.set("short");
-    assert_eq!(label.text(), "short");
+    assert_eq!(text(), "short");
     label.set("");
-    assert_eq!(label.text(), "");
+    assert_eq!(text(), "");
 }
 
 #[test]
@@ -91,7 +92,7 @@ fn a_freed_counter_keeps_its_value_and_its_id_is_reused_only_after_a_timeout() {
     let mut manager = CountersManager::new(values, metadata.clone(), TIMEOUT_MS).unwrap();
     let id = manager.allocate(0, 3, b"key", "label").unwrap();
     manager.set_registration_id(id, 9).unwrap();
-    let position = manager.owned(id).unwrap();
+    let position = manager.atomic(id).unwrap();
     position.set(55);
     manager.free(10_000, id).unwrap();
     let reader = manager.reader();
@@ -103,13 +104,11 @@ fn a_freed_counter_keeps_its_value_and_its_id_is_reused_only_after_a_timeout() {
     assert_eq!(key, [0; 112]);
     assert_eq!(position.get(), 55);
 
-    assert_eq!(manager.available(10_999), 1);
     assert_eq!(manager.allocate(10_999, 1, b"", "").unwrap(), 1);
     assert_eq!(
         manager.allocate(10_999, 1, b"", ""),
         Err(CountersFull { max_counter_id: 1 })
     );
-    assert_eq!(manager.available(11_000), 1);
     assert_eq!(manager.allocate(11_000, 1, b"", "").unwrap(), id);
     let counter = reader.get(id).unwrap();
     assert_eq!((counter.value(), counter.registration_id()), (0, 0));
@@ -126,7 +125,7 @@ fn freeing_a_counter_that_is_not_allocated_is_refused() {
             manager.free(0, counter_id),
             Err(NotAllocated { counter_id })
         );
-        assert!(manager.owned(counter_id).is_err());
+        assert!(manager.atomic(counter_id).is_err());
         assert!(manager.set_owner_id(counter_id, 1).is_err());
     }
 }
@@ -168,7 +167,7 @@ fn a_readable_counter_detects_that_its_id_was_reused() {
     let mut manager = manager(1);
     let id = manager.allocate(0, 1, b"", "").unwrap();
     manager.set_registration_id(id, 1).unwrap();
-    manager.owned(id).unwrap().set(10);
+    manager.atomic(id).unwrap().set(10);
     let readable = manager.reader().readable(id).unwrap();
     assert_eq!((readable.get(), readable.get_if_alive()), (10, Some(10)));
     manager.free(0, id).unwrap();
@@ -184,23 +183,18 @@ fn a_readable_counter_detects_that_its_id_was_reused() {
 }
 
 #[test]
-fn owned_and_atomic_handles_update_the_same_value() {
-    // The single-writer handle and the atomic handle both update the same value (01 §5.4).
+fn the_handles_of_a_counter_update_the_same_value() {
+    // 01 §5.4
     let mut manager = manager(1);
     let id = manager.allocate(0, 1, b"", "").unwrap();
-    let owned = manager.owned(id).unwrap();
-    owned.set(5);
-    owned.add(2);
-    owned.increment();
-    assert!(!owned.propose_max(8));
-    assert!(owned.propose_max(9));
+    let first = manager.atomic(id).unwrap();
+    first.set(9);
     let shared = manager.atomic(id).unwrap();
     assert_eq!(shared.add(1), 9);
     assert_eq!(shared.increment(), 10);
     assert!(!shared.compare_and_set(10, 0));
     assert!(shared.compare_and_set(11, i64::MAX));
-    assert_eq!(shared.get_and_set(i64::MIN), i64::MAX);
-    assert_eq!((owned.get(), owned.id()), (i64::MIN, id));
+    assert_eq!((first.get(), first.id()), (i64::MAX, id));
 }
 
 /// A reference model of the id allocator, which finds the next id by linear search.

@@ -59,7 +59,6 @@ fn an_error_whose_text_extends_a_known_one_of_the_same_code_is_the_same() {
     );
     assert_eq!(log.record(4, 98, "bind"), Ok(Recorded::First));
     assert_eq!(log.record(5, 98, "bind failed"), Ok(Recorded::Again));
-    assert_eq!(log.distinct_count(), 3);
     assert_eq!(
         read(&region, 0),
         [

@@ -251,7 +251,6 @@ fn a_mark_file_lives_on_a_disk() {
         .unwrap();
     let mark = MarkFile::create(region, Kind::Archive, OWNER, 4096).unwrap();
     mark.signal_ready(9);
-    mark.flush().unwrap();
     let reader = MarkFileReader::open(FileRegions.open(&path).unwrap(), Kind::Archive).unwrap();
     assert!(reader.is_active(9, TIMEOUT_MS));
     assert_eq!(std::fs::read(&path).unwrap()[8..12], [0, 1, 3, 0]);

@@ -44,9 +44,9 @@ fn counters_handles_allocate_nothing() {
     let mut manager =
         CountersManager::new(Region::heap(128 * 8), Region::heap(512 * 8), 0).unwrap();
     let id = manager.allocate(0, 1, b"", "label").unwrap();
-    let (owned, reader) = (manager.owned(id).unwrap(), manager.reader());
+    let (counter, reader) = (manager.atomic(id).unwrap(), manager.reader());
     let count = allocations(|| {
-        owned.increment();
+        counter.increment();
         assert_eq!(reader.find(1, 0), Some(id));
         assert_eq!(reader.get(id).unwrap().value(), 1);
     });

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use taranis_runtime::mem::{
     Region,
-    ring::{Action, BadRing, ClaimLost, CorruptRecord, Refused, Ring, TRAILER_LEN, mpsc},
+    ring::{BadRing, ClaimLost, CorruptRecord, Refused, Ring, TRAILER_LEN, mpsc},
 };
 
 const TAIL: usize = 128;
@@ -67,19 +67,13 @@ fn the_trailer_has_aerons_layout() {
     let (region, producer, mut consumer) = many(64);
     producer.write(1, b"").unwrap();
     read_all(&mut consumer);
-    consumer.set_heartbeat_ms(99);
-    producer.ring().next_correlation_id();
     let word = |offset| region.word64(64 + offset).unwrap().load_acquire();
-    assert_eq!(
-        (word(TAIL), word(HEAD), word(512), word(640)),
-        (8, 8, 1, 99)
-    );
+    assert_eq!((word(TAIL), word(HEAD)), (8, 8));
     assert_eq!(
         bytes(&region, 64, 128),
         [0; 128],
         "begin padding stays zero"
     );
-    assert_eq!(producer.ring().consumer_heartbeat_ms(), 99);
 }
 
 #[test]
@@ -200,51 +194,14 @@ fn only_the_bytes_that_were_read_are_zeroed() {
 }
 
 #[test]
-fn the_handler_decides_what_becomes_of_a_message() {
-    // The handler's `Action` decides whether a message is consumed and whether the read continues
-    // (01 §3.3).
-    let (region, producer, mut consumer) = many(1024);
-    for n in 1..=5 {
-        producer.write(n, b"message").unwrap();
-    }
-    let mut seen = Vec::new();
-    let taken = consumer.controlled_read(10, |type_id, _| {
-        seen.push(type_id);
-        match type_id {
-            1 => Action::Continue,
-            2 => Action::Commit,
-            _ => {
-                let head = region.word64(1024 + HEAD).unwrap().load_acquire();
-                assert_eq!(head, 32, "a commit is visible at once");
-                Action::Abort
-            }
-        }
-    });
-    assert_eq!((taken, &seen[..]), (Ok(2), &[1, 2, 3][..]));
-    let taken = consumer.controlled_read(10, |type_id, _| {
-        seen.push(type_id);
-        Action::Break
-    });
-    assert_eq!((taken, &seen[..]), (Ok(1), &[1, 2, 3, 3][..]));
-    assert_eq!(
-        read_all(&mut consumer)
-            .iter()
-            .map(|(type_id, _)| *type_id)
-            .collect::<Vec<_>>(),
-        [4, 5]
-    );
-}
-
-#[test]
-fn commits_up_to_the_physical_end_stop_there() {
-    // A read whose handler returns `Action::Commit` must still stop at the end of the buffer
-    // (01 §3.3).
+fn a_read_stops_at_the_physical_end() {
+    // A read stops at the end of a full buffer (01 §3.3).
     let (_, producer, mut consumer) = many(64);
     for n in 1..=4 {
         producer.write(n, &[0xEE; 8]).unwrap();
     }
-    assert_eq!(consumer.controlled_read(10, |_, _| Action::Commit), Ok(4));
-    assert_eq!(consumer.controlled_read(10, |_, _| Action::Commit), Ok(0));
+    assert_eq!(consumer.read(10, |_, _| ()), Ok(4));
+    assert_eq!(consumer.read(10, |_, _| ()), Ok(0));
 }
 
 #[test]
@@ -276,7 +233,7 @@ fn a_claim_is_seen_when_committed_and_skipped_when_dropped() {
     assert_eq!(read_all(&mut consumer), [(5, b"he--llo!!??".to_vec())]);
 
     drop(producer.try_claim(6, 3).unwrap());
-    producer.try_claim(6, 3).unwrap().abort();
+    drop(producer.try_claim(6, 3).unwrap());
     assert_eq!((i32_at(&region, 24), i32_at(&region, 28)), (11, -1));
     producer.write(7, b"after").unwrap();
     assert_eq!(read_all(&mut consumer), [(7, b"after".to_vec())]);
@@ -449,7 +406,6 @@ proptest! {
             let _ = producer.ring().size();
             let _ = consumer.unblock();
             let _ = consumer.read(2, |_, _| ());
-            let _ = consumer.controlled_read(2, |_, _| Action::Abort);
         }
     }
 }

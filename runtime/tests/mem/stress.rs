@@ -144,7 +144,7 @@ fn a_reused_counter_never_shows_its_last_registration() {
         scope.spawn(move || {
             for registration_id in 1..rounds {
                 let id = manager.allocate(0, 7, b"key", "label").unwrap();
-                let value = manager.owned(id).unwrap();
+                let value = manager.atomic(id).unwrap();
                 manager.set_registration_id(id, registration_id).unwrap();
                 value.set(registration_id * 10);
                 manager.free(0, id).unwrap();

@@ -4,8 +4,8 @@
 use crossbeam_channel::{Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, WorkStatus},
-    cycle::Stopping,
-    io::{Interest, Outcome},
+    cycle::{CycleIo as _, Stopping},
+    io::{Completions as _, Interest, Outcome, UdpOps as _},
     mem::Word32,
     sim::{Act, Delay, ProcessId, Settings, SimAction, Simulation},
 };
@@ -44,9 +44,9 @@ fn receiver(tx: Sender<u8>) -> Box<dyn Agent> {
     let mut is_submitted = false;
     Script::agent(move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
-            cycle.blocking_ops.ask(bind(at(1, 7))).unwrap();
+            cycle.blocking_ops().ask(bind(at(1, 7))).unwrap();
         }
-        for completion in cycle.mail.take_completions() {
+        for completion in cycle.mail.drain() {
             if let Outcome::Socket(token) = completion.outcome {
                 cycle.net.adopt(token, Interest::Receive).unwrap();
             }
@@ -63,9 +63,9 @@ fn ticker() -> Box<dyn Agent> {
     let (mut is_submitted, mut socket, mut next_ns) = (false, None, 0);
     Script::agent(move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
-            cycle.blocking_ops.ask(bind(at(2, 7))).unwrap();
+            cycle.blocking_ops().ask(bind(at(2, 7))).unwrap();
         }
-        for completion in cycle.mail.take_completions() {
+        for completion in cycle.mail.drain() {
             if let Outcome::Socket(token) = completion.outcome {
                 socket = Some(cycle.net.adopt(token, Interest::SendOnly).unwrap());
             }

@@ -6,8 +6,11 @@ use std::{collections::BTreeSet, path::Path};
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::Cycle,
-    io::{BlockingOp, Durability, FileAccess, Interest, Opening, Outcome},
+    cycle::{Cycle, CycleIo as _, Queues},
+    io::{
+        BlockingOp, Completions as _, Durability, FileAccess, Interest, Opening, Outcome,
+        UdpOps as _,
+    },
     mem::Region,
     sim::{Act, HostId, ProcessId, Settings, Simulation},
 };
@@ -117,9 +120,9 @@ fn sync_directory(simulation: &mut Simulation, host: HostId) {
         let mut is_submitted = false;
         move |cycle| {
             if !std::mem::replace(&mut is_submitted, true) {
-                cycle.blocking_ops.ask(open("/data/other", 0)).unwrap();
+                cycle.blocking_ops().ask(open("/data/other", 0)).unwrap();
             }
-            let done = cycle.mail.take_completions().count() > 0;
+            let done = cycle.mail.drain().count() > 0;
             Ok(if done {
                 WorkStatus::Finished
             } else {
@@ -214,15 +217,16 @@ fn write_once(
     move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
             cycle
-                .blocking_ops
+                .blocking_ops()
                 .ask(open("/file", WRITE_LENGTH as u64))
                 .map_err(Fault::stop)?;
         }
-        for completion in cycle.mail.take_completions() {
+        let Queues { mail, files, .. } = cycle.queues();
+        for completion in mail.drain() {
             if let Outcome::File(token) = completion.outcome {
-                let file = cycle.files.adopt(token).map_err(Fault::stop)?;
+                let file = files.adopt(token).map_err(Fault::stop)?;
                 let span = region.span(0, WRITE_LENGTH).unwrap();
-                let write = cycle.files.write(file, span, 0, Durability::Taken);
+                let write = files.write(file, span, 0, Durability::Taken);
                 write.map_err(Fault::stop)?;
                 tx.send(()).unwrap();
                 // Report work, so that the test can act before virtual time jumps.
@@ -313,11 +317,11 @@ fn receive_all(tx: Sender<u8>) -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatu
     move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
             cycle
-                .blocking_ops
+                .blocking_ops()
                 .ask(bind(at(2, 7)))
                 .map_err(Fault::stop)?;
         }
-        for completion in cycle.mail.take_completions() {
+        for completion in cycle.mail.drain() {
             if let Outcome::Socket(token) = completion.outcome {
                 cycle
                     .net
@@ -337,11 +341,11 @@ fn send_four() -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatus, Fault> + Send
     move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
             cycle
-                .blocking_ops
+                .blocking_ops()
                 .ask(bind(at(1, 7)))
                 .map_err(Fault::stop)?;
         }
-        for completion in cycle.mail.take_completions() {
+        for completion in cycle.mail.drain() {
             if let Outcome::Socket(token) = completion.outcome {
                 let socket = cycle
                     .net

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use crossbeam_channel::unbounded;
 use taranis_runtime::{
     agent::WorkStatus,
-    io::{BlockingOp, Outcome},
+    cycle::CycleIo as _,
+    io::{BlockingOp, Completions as _, Outcome},
     sim::{Delay, HostId, Settings, Simulation},
 };
 
@@ -22,9 +23,9 @@ fn outcomes(
     let mut blocking_ops = Some(blocking_ops);
     let agent = Script::agent(move |cycle| {
         for blocking_op in blocking_ops.take().into_iter().flatten() {
-            cycle.blocking_ops.ask(blocking_op).unwrap();
+            cycle.blocking_ops().ask(blocking_op).unwrap();
         }
-        for completion in cycle.mail.take_completions() {
+        for completion in cycle.mail.drain() {
             tx.send(completion.outcome).unwrap();
         }
         Ok(WorkStatus::Worked(0))

@@ -5,8 +5,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, WorkStatus},
-    cycle::Cycle,
-    io::{BlockingOp, Interest, Multicast, Outcome, Socket, SocketOptions},
+    cycle::{Cycle, CycleIo as _},
+    io::{
+        BlockingOp, Completions as _, Interest, Multicast, Outcome, Socket, SocketOptions,
+        UdpOps as _,
+    },
     mem::Region,
     sim::{Act, Delay, Fate, HostId, MILLION, Settings, SimAction, Simulation},
 };
@@ -32,13 +35,13 @@ fn endpoint(
     let mut bind = Some(BlockingOp::Bind { local, options });
     Script::agent(move |cycle| {
         if let Some(bind) = bind.take() {
-            cycle.blocking_ops.ask(bind).unwrap();
+            cycle.blocking_ops().ask(bind).unwrap();
         }
         for datagram in cycle.mail.datagrams() {
             let got = SocketEvent::Got(datagram.from, datagram.bytes.to_vec());
             tx.send(got).unwrap();
         }
-        let completions: Vec<_> = cycle.mail.take_completions().collect();
+        let completions: Vec<_> = cycle.mail.drain().collect();
         for completion in completions {
             match completion.outcome {
                 Outcome::Socket(token) => {
@@ -166,12 +169,12 @@ fn a_socket_that_was_dropped_or_released_frees_its_port() {
         move |cycle| {
             if !std::mem::replace(&mut is_submitted, true) {
                 cycle
-                    .blocking_ops
+                    .blocking_ops()
                     .ask(crate::script::bind(at(1, 8)))
                     .unwrap();
             }
             // Dropping the token closes the socket.
-            cycle.mail.take_completions().for_each(drop);
+            cycle.mail.drain().for_each(drop);
             Ok(WorkStatus::Worked(0))
         }
     });
@@ -270,9 +273,9 @@ fn errors_of_refused_sends(is_limited: bool, for_ns: u64) -> Vec<i32> {
     });
     let agent = Script::agent(move |cycle| {
         if let Some(bind) = bind.take() {
-            cycle.blocking_ops.ask(bind).unwrap();
+            cycle.blocking_ops().ask(bind).unwrap();
         }
-        for completion in cycle.mail.take_completions() {
+        for completion in cycle.mail.drain() {
             match completion.outcome {
                 Outcome::Socket(token) => {
                     socket = Some(cycle.net.adopt(token, Interest::Receive).unwrap());
@@ -455,11 +458,11 @@ fn host_names_resolve_from_a_table_that_may_change() {
         let agent = Script::agent(move |cycle| {
             if let Some(host) = host.take() {
                 cycle
-                    .blocking_ops
+                    .blocking_ops()
                     .ask(BlockingOp::Resolve { host })
                     .unwrap();
             }
-            let Some(completion) = cycle.mail.take_completions().next() else {
+            let Some(completion) = cycle.mail.drain().next() else {
                 return Ok(WorkStatus::Worked(0));
             };
             let answer = match completion.outcome {

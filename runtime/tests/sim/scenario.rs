@@ -8,10 +8,10 @@ use std::{
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _, Queues},
     io::{
-        BlockingOp, Durability, File, FileAccess, Interest, Opening, Outcome, Socket,
-        SocketOptions, Ticket,
+        BlockingOp, Completions as _, Durability, File, FileAccess, Interest, Opening, Outcome,
+        Socket, SocketOptions, Ticket, UdpOps as _,
     },
     mem::{Pages, Region, Word64},
     sim::{Delay, HostId, ProcessId, Settings, Simulation, Words},
@@ -81,7 +81,7 @@ impl Source {
                 self.last_progress_ns = cycle.now.mono_ns;
             }
         }
-        for completion in cycle.mail.take_completions() {
+        for completion in cycle.mail.drain() {
             match completion.outcome {
                 Outcome::Socket(token) => {
                     self.socket = Some(cycle.net.adopt(token, Interest::Receive).unwrap());
@@ -105,12 +105,12 @@ impl Agent for Source {
             len: 64,
             pages: Pages::Populated,
         };
-        cycle.blocking_ops.ask(shared).map_err(Fault::stop)?;
+        cycle.blocking_ops().ask(shared).map_err(Fault::stop)?;
         let bind = BlockingOp::Bind {
             local: self.local,
             options: SocketOptions::UNICAST,
         };
-        cycle.blocking_ops.ask(bind).map_err(Fault::stop)?;
+        cycle.blocking_ops().ask(bind).map_err(Fault::stop)?;
         Ok(())
     }
 
@@ -193,19 +193,22 @@ impl RecordStore {
     }
 
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) {
-        for completion in cycle.mail.take_completions() {
+        let Queues {
+            mail, net, files, ..
+        } = cycle.queues();
+        for completion in mail.drain() {
             match completion.outcome {
                 Outcome::Socket(token) => {
-                    self.socket = Some(cycle.net.adopt(token, Interest::Receive).unwrap());
+                    self.socket = Some(net.adopt(token, Interest::Receive).unwrap());
                 }
                 Outcome::File(token) => {
                     let len = token.len() as usize;
-                    let file = cycle.files.adopt(token).unwrap();
+                    let file = files.adopt(token).unwrap();
                     self.file = Some(file);
                     if len > 0 {
                         let region = Region::heap(len);
                         let span = region.span(0, len).unwrap();
-                        let ticket = cycle.files.read(file, span, 0).unwrap();
+                        let ticket = files.read(file, span, 0).unwrap();
                         self.reading = Some((ticket, region));
                     }
                 }
@@ -228,12 +231,12 @@ impl Agent for RecordStore {
             access: FileAccess::Buffered,
             opening: Opening::OrEmpty,
         };
-        cycle.blocking_ops.ask(open).map_err(Fault::stop)?;
+        cycle.blocking_ops().ask(open).map_err(Fault::stop)?;
         let bind = BlockingOp::Bind {
             local: self.local,
             options: SocketOptions::UNICAST,
         };
-        cycle.blocking_ops.ask(bind).map_err(Fault::stop)?;
+        cycle.blocking_ops().ask(bind).map_err(Fault::stop)?;
         Ok(())
     }
 
@@ -244,7 +247,8 @@ impl Agent for RecordStore {
             return Ok(WorkStatus::Worked(0));
         };
         let mut source = None;
-        for datagram in cycle.mail.datagrams() {
+        let Queues { mail, files, .. } = cycle.queues();
+        for datagram in mail.datagrams() {
             source = Some(datagram.from);
             let number = u32::from_le_bytes(datagram.bytes[..4].try_into().unwrap());
             if number != self.expected || self.expected - self.kept == WINDOW {
@@ -254,7 +258,7 @@ impl Agent for RecordStore {
             self.slots.write(slot, datagram.bytes).unwrap();
             let span = self.slots.span(slot, RECORD).unwrap();
             let at = u64::from(number) * RECORD as u64;
-            let write = cycle.files.write(file, span, at, self.durability);
+            let write = files.write(file, span, at, self.durability);
             self.writes.push((write.map_err(Fault::stop)?, number));
             self.expected += 1;
         }

@@ -3,10 +3,10 @@
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, Rng},
-    halt::Halt,
+    cycle::{Cycle, CycleIo as _, Rng},
+    halt::{Halt, HaltSetup as _},
     invoker::{CycleStatus, Invoker},
-    io::{BackendChoice, Backends},
+    io::{BackendChoice, Backends, Completions as _},
     mem::{RegionMapper, Word64},
     scheduler::{Agents, Probe, ReadyDriven, RoundRobin, Scheduler},
     sim::{Settings, Simulation},
@@ -54,11 +54,11 @@ impl Agent for Consumer {
         if let Some(deadline_ns) = self.deadline_ns {
             cycle.wake.at(deadline_ns);
         }
-        let completions = cycle.mail.take_completions().count();
+        let completions = cycle.mail.drain().count();
         let requests = self.requests.fetch_set(0);
         if requests == BIND {
             cycle
-                .blocking_ops
+                .blocking_ops()
                 .ask(bind(([127, 0, 0, 1], 0).into()))
                 .unwrap();
         }

@@ -2,7 +2,8 @@
 
 use taranis_runtime::{
     agent::{Agent, WorkStatus},
-    io::{Interest, Outcome, refused_sockets},
+    cycle::CycleIo as _,
+    io::{Completions as _, Interest, Outcome, UdpOps as _},
     mem::Word32,
     sim::{NotReached, Settings, Simulation},
 };
@@ -100,10 +101,10 @@ fn a_refusal_wakes_a_parked_thread() {
     let (counted, mut binding) = (refusals.clone(), Some(bind(at(1, 7))));
     let sender = Script::agent(move |cycle| {
         if let Some(binding) = binding.take() {
-            cycle.blocking_ops.ask(binding).unwrap();
+            cycle.blocking_ops().ask(binding).unwrap();
         }
-        counted.fetch_add(refused_sockets(cycle.mail).len() as i32);
-        for completion in cycle.mail.take_completions() {
+        counted.fetch_add(cycle.mail.refused_sockets().len() as i32);
+        for completion in cycle.mail.drain() {
             if let Outcome::Socket(mut token) = completion.outcome {
                 token.report_refusals().unwrap();
                 let socket = cycle.net.adopt(token, Interest::Receive).unwrap();

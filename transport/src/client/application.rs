@@ -36,8 +36,7 @@ const AWAIT_SLEEP: Duration = Duration::from_millis(1);
 /// handles may be dropped at any time and in any order.
 ///
 /// ```no_run
-/// use taranis_transport::client::{Client, Context, Handlers};
-///
+/// # use taranis_transport::client::{Client, Context, Handlers};
 /// let mut client = Client::launch(Context::new("/dev/shm/aeron-me"), Handlers::default())?;
 /// let mut subscription = client.add_subscription("aeron:ipc", 1001)?;
 /// let publication = client.add_publication("aeron:ipc", 1001)?;

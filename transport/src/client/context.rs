@@ -14,7 +14,7 @@ use taranis_runtime::{
 use super::error::ConfigError;
 
 /// The maximum length of a client's name, in bytes.
-pub const CLIENT_NAME_MAX: usize = 100;
+pub(crate) const CLIENT_NAME_MAX: usize = 100;
 
 const NS_PER_MS: i64 = 1_000_000;
 const NS_PER_S: i64 = 1_000_000_000;
@@ -58,8 +58,7 @@ settings! {
     /// [`Handlers`](super::Handlers).
     ///
     /// ```
-    /// use taranis_transport::client::Context;
-    ///
+    /// # use taranis_transport::client::Context;
     /// let context = Context {
     ///     client_name: "prices".into(),
     ///     ..Context::new("/dev/shm/aeron-trading")

@@ -1,13 +1,10 @@
 //! The client's error types (spec 05 §7, §9.7).
 
-use std::{fmt, io, path::PathBuf};
-
-use taranis_runtime::mem::broadcast::ReceiveError;
+use std::{error::Error, fmt, io, path::PathBuf};
 
 use crate::{
     cnc::{AttachError, SemanticVersion},
     command::ErrorCode,
-    log::LogError,
 };
 
 /// An error that a client call returns or that is passed to the client's error handler.
@@ -97,7 +94,7 @@ pub enum ClientError {
     /// The driver's broadcast buffer is corrupt, so the client's view of the driver can no longer
     /// be trusted.
     #[error("ERROR - {0}")]
-    BroadcastCorrupt(#[source] ReceiveError),
+    BroadcastCorrupt(#[source] Box<dyn Error + Send + Sync>),
     /// The driver's shared memory or one of its events is malformed.
     #[error("ERROR - malformed {what} from the driver: {why}")]
     Malformed {
@@ -159,7 +156,7 @@ pub enum ClientError {
         /// The path of the log buffer file.
         path: PathBuf,
         /// The reason why the log buffer is invalid.
-        source: LogError,
+        source: Box<dyn Error + Send + Sync>,
     },
     /// The driver is too old to support the command.
     #[error("ERROR - {what} need control protocol {needs}; the driver has {has}")]

@@ -339,11 +339,6 @@ impl ImageInfo {
         self.0.origin.name()
     }
 
-    /// Returns what the driver knows about the image's sender.
-    pub fn origin(&self) -> &Origin {
-        &self.0.origin
-    }
-
     /// Returns the driver's id for the image. For IPC and spy images this is the original
     /// registration id of the publication.
     pub fn correlation_id(&self) -> i64 {
@@ -532,4 +527,9 @@ impl LastValues {
     fn is_captured(&self) -> bool {
         self.is_captured.load_acquire() != 0
     }
+}
+
+/// Returns what the driver knows about an image's sender.
+pub fn origin_of(image: &ImageInfo) -> &Origin {
+    &image.0.origin
 }

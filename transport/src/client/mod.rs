@@ -47,11 +47,11 @@ pub use application::Client;
 pub use conductor::{
     ClientConductor, ErrorHandler, Handlers, PublicationErrorFrame, PublicationErrorHandler,
 };
-pub use context::{CLIENT_NAME_MAX, Context, Millis};
+pub use context::{Context, Millis};
 pub use counter::{Counter, CounterEvent, CounterListener};
 pub use driver_check::{DriverState, driver_state, request_driver_termination};
 pub use error::{ClientError, ConfigError};
-pub use image::{Image, ImageHandler, ImageHandlers, ImageInfo};
+pub use image::{Image, ImageHandler, ImageHandlers, ImageInfo, origin_of};
 pub use image_set::ImageSet;
 pub use pending::Pending;
 pub use publication::Publication;

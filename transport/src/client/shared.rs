@@ -4,7 +4,7 @@ use std::{mem, sync::Arc};
 
 use taranis_runtime::{
     config::system_environment,
-    halt::Halt,
+    halt::{Halt, HaltSetup as _},
     idle::{Backoff, IdleStrategy},
     invoker::Invoker,
     io::plain::PlainBackend,

@@ -388,7 +388,10 @@ impl Drop for Subscription {
 #[cfg(test)]
 mod tests {
     use taranis_runtime::{
-        mem::{FileRegions, Region, counters::CountersReader},
+        mem::{
+            FileRegions, Region,
+            counters::{CountersAccess as _, CountersReader},
+        },
         testing::FreshDir,
     };
 

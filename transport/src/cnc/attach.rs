@@ -1,10 +1,11 @@
 //! The client's side of `cnc.dat`: attaching to the file of a driver (spec 02 §1.5, §2.4; 05 §1.4).
 //!
-//! Attaching never sleeps. The caller polls [`Attach`] once per duty cycle, and it tries again when
+//! Attaching never sleeps. The caller polls `Attach` once per duty cycle, and it tries again when
 //! the next attempt is due. Each attempt reopens the file by name, because a stale file may have
 //! been replaced in the meantime.
 
 use std::{
+    error::Error,
     io,
     path::{Path, PathBuf},
 };
@@ -68,7 +69,7 @@ pub enum AttachError {
         /// The path of the CnC file.
         path: PathBuf,
         /// The invalid value and the rule that it breaks.
-        refused: LengthsRefused,
+        refused: Box<dyn Error + Send + Sync>,
     },
     /// The file cannot be opened or mapped, for example because this user lacks the permission.
     #[error("cannot open CnC file: {}: {source}", path.display())]
@@ -87,7 +88,7 @@ impl AttachError {
     }
 }
 
-/// The condition that an [`Attach`] is waiting for.
+/// The condition that a client waits for while it attaches to a driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitedFor {
     /// The file must exist and be at least as long as its header.
@@ -113,7 +114,7 @@ impl WaitedFor {
 
 /// An attempt to attach to a driver, which the caller polls until it succeeds or times out.
 #[derive(Debug)]
-pub struct Attach {
+pub(crate) struct Attach {
     path: PathBuf,
     driver_timeout_ns: i64,
     deadline_ns: i64,
@@ -123,7 +124,7 @@ pub struct Attach {
 impl Attach {
     /// Starts an attempt at `mono_ns`. `driver_timeout_ns` limits both the duration of the attempt
     /// and the age of the driver's heartbeat.
-    pub fn new(path: PathBuf, driver_timeout_ns: i64, mono_ns: i64) -> Self {
+    pub(crate) fn new(path: PathBuf, driver_timeout_ns: i64, mono_ns: i64) -> Self {
         Self {
             path,
             driver_timeout_ns,
@@ -136,7 +137,7 @@ impl Attach {
     ///
     /// # Errors
     /// An [`AttachError`] ends this attempt, but the caller may start a new one.
-    pub fn poll(
+    pub(crate) fn poll(
         &mut self,
         names: &RegionMapper,
         mono_ns: i64,
@@ -179,7 +180,7 @@ impl Attach {
     }
 
     /// Returns the time of the next check, in monotonic nanoseconds.
-    pub fn next_poll_ns(&self) -> i64 {
+    pub(crate) fn next_poll_ns(&self) -> i64 {
         self.next_poll_ns
     }
 }
@@ -187,7 +188,7 @@ impl Attach {
 /// Returns whether a heartbeat, in epoch milliseconds, is older than the timeout. The −1 of a
 /// closed driver counts as stale. This is the only liveness check that compares wall clocks. An
 /// attached client measures the time since the heartbeat last changed.
-pub fn is_stale(heartbeat_ms: i64, epoch_ms: i64, driver_timeout_ns: i64) -> bool {
+pub(crate) fn is_stale(heartbeat_ms: i64, epoch_ms: i64, driver_timeout_ns: i64) -> bool {
     heartbeat_ms < epoch_ms.saturating_sub(driver_timeout_ns / NS_PER_MS)
 }
 
@@ -266,9 +267,9 @@ fn read(region: &Region, path: &Path) -> Result<CncProbe, AttachError> {
     if region.len() - layout::HEADER_LENGTH < sum {
         return Ok(CncProbe::Short);
     }
-    let malformed = |refused| AttachError::Malformed {
+    let malformed = |refused: LengthsRefused| AttachError::Malformed {
         path: path.to_owned(),
-        refused,
+        refused: refused.into(),
     };
     let lengths = header.lengths().map_err(malformed)?;
     let cnc = Cnc::cut(region, file, lengths, header.identity).map_err(|_| {

@@ -42,7 +42,7 @@ impl NewCnc {
     ///
     /// # Errors
     /// Any I/O error, or [`io::ErrorKind::InvalidInput`] if a length is invalid (see
-    /// [`Lengths::check`]).
+    /// `Lengths::check`).
     pub fn create(
         names: &dyn RegionSource,
         path: &Path,
@@ -105,7 +105,7 @@ impl NewCnc {
     }
 
     /// Returns a handle with which the code that starts the driver can update the heartbeat.
-    pub fn driver_heartbeat(&self) -> DriverHeartbeat {
+    pub(crate) fn driver_heartbeat(&self) -> DriverHeartbeat {
         DriverHeartbeat(self.cnc.heartbeat.clone())
     }
 

@@ -30,52 +30,52 @@ use std::ops::Range;
 use super::version::SemanticVersion;
 
 /// The format version that this library writes, and the oldest that it reads.
-pub const CNC_VERSION: SemanticVersion = SemanticVersion::new(0, 2, 0);
+pub(crate) const CNC_VERSION: SemanticVersion = SemanticVersion::new(0, 2, 0);
 
 /// The length of the header, in bytes.
-pub const HEADER_LENGTH: usize = 128;
+pub(crate) const HEADER_LENGTH: usize = 128;
 
 /// The offset of the version (i32), which is 0 until the driver is ready.
-pub const VERSION_OFFSET: usize = 0;
+pub(crate) const VERSION_OFFSET: usize = 0;
 /// The offset of the to-driver section's length (i32).
-pub const TO_DRIVER_LENGTH_OFFSET: usize = 4;
+pub(crate) const TO_DRIVER_LENGTH_OFFSET: usize = 4;
 /// The offset of the to-clients section's length (i32).
-pub const TO_CLIENTS_LENGTH_OFFSET: usize = 8;
+pub(crate) const TO_CLIENTS_LENGTH_OFFSET: usize = 8;
 /// The offset of the counters metadata section's length (i32).
-pub const COUNTERS_METADATA_LENGTH_OFFSET: usize = 12;
+pub(crate) const COUNTERS_METADATA_LENGTH_OFFSET: usize = 12;
 /// The offset of the counters values section's length (i32).
-pub const COUNTERS_VALUES_LENGTH_OFFSET: usize = 16;
+pub(crate) const COUNTERS_VALUES_LENGTH_OFFSET: usize = 16;
 /// The offset of the error log section's length (i32).
-pub const ERROR_LOG_LENGTH_OFFSET: usize = 20;
+pub(crate) const ERROR_LOG_LENGTH_OFFSET: usize = 20;
 /// The offset of the client liveness timeout (i64, nanoseconds).
-pub const CLIENT_LIVENESS_TIMEOUT_OFFSET: usize = 24;
+pub(crate) const CLIENT_LIVENESS_TIMEOUT_OFFSET: usize = 24;
 /// The offset of the driver's start time (i64, milliseconds since the epoch).
-pub const START_TIMESTAMP_OFFSET: usize = 32;
+pub(crate) const START_TIMESTAMP_OFFSET: usize = 32;
 /// The offset of the driver's process id (i64).
-pub const PID_OFFSET: usize = 40;
+pub(crate) const PID_OFFSET: usize = 40;
 /// The offset of the page size (i32), which is 0 in old files.
-pub const PAGE_SIZE_OFFSET: usize = 48;
+pub(crate) const PAGE_SIZE_OFFSET: usize = 48;
 
 /// The length of a ring buffer's trailer.
-pub const RING_TRAILER_LENGTH: usize = 768;
+pub(crate) const RING_TRAILER_LENGTH: usize = 768;
 /// The offset of the correlation counter (i64) in a ring buffer's trailer.
-pub const RING_CORRELATION_OFFSET: usize = 512;
+pub(crate) const RING_CORRELATION_OFFSET: usize = 512;
 /// The offset of the consumer's heartbeat (i64, milliseconds since the epoch) in a ring buffer's
 /// trailer.
-pub const RING_HEARTBEAT_OFFSET: usize = 640;
+pub(crate) const RING_HEARTBEAT_OFFSET: usize = 640;
 /// The length of a broadcast buffer's trailer.
-pub const BROADCAST_TRAILER_LENGTH: usize = 128;
+pub(crate) const BROADCAST_TRAILER_LENGTH: usize = 128;
 
 /// The number of bytes per counter in the values section.
 pub const COUNTER_VALUE_LENGTH: usize = 128;
 /// The ratio of a counter's length in the metadata section to its length in the values section.
-pub const COUNTER_METADATA_RATIO: usize = 4;
+pub(crate) const COUNTER_METADATA_RATIO: usize = 4;
 
 /// The heartbeat value of a driver that has closed.
-pub const HEARTBEAT_CLOSED: i64 = -1;
+pub(crate) const HEARTBEAT_CLOSED: i64 = -1;
 
 /// The page size assumed for files that do not record one.
-pub const PAGE_SIZE_DEFAULT: usize = 4096;
+pub(crate) const PAGE_SIZE_DEFAULT: usize = 4096;
 const PAGE_SIZE_MAX: usize = 1 << 30;
 const TO_DRIVER_DEFAULT: usize = (1 << 20) + RING_TRAILER_LENGTH;
 const TO_CLIENTS_DEFAULT: usize = (1 << 20) + BROADCAST_TRAILER_LENGTH;
@@ -103,7 +103,7 @@ pub enum Section {
 /// The section lengths, including trailers, and the page size, in bytes. The length of the counters
 /// metadata is derived from that of the counter values.
 ///
-/// [`Lengths::check`] validates a driver's settings. An existing file is checked only for what its
+/// `Lengths::check` validates a driver's settings. An existing file is checked only for what its
 /// readers rely on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lengths {
@@ -136,11 +136,11 @@ impl Default for Lengths {
 #[error("{field}={value}: {rule}")]
 pub struct LengthsRefused {
     /// The name of the invalid field.
-    pub field: &'static str,
+    pub(crate) field: &'static str,
     /// The length in bytes.
-    pub value: i64,
+    pub(crate) value: i64,
     /// The rule that the value must satisfy.
-    pub rule: &'static str,
+    pub(crate) rule: &'static str,
 }
 
 impl Lengths {
@@ -148,7 +148,7 @@ impl Lengths {
     ///
     /// # Errors
     /// [`LengthsRefused`] for the first invalid length.
-    pub fn check(&self) -> Result<(), LengthsRefused> {
+    pub(crate) fn check(&self) -> Result<(), LengthsRefused> {
         within(
             "to-driver buffer length",
             self.to_driver,
@@ -226,17 +226,17 @@ impl Lengths {
     }
 
     /// Returns the length of the counters metadata section.
-    pub fn counters_metadata(&self) -> usize {
+    pub(crate) fn counters_metadata(&self) -> usize {
         self.counters_values * COUNTER_METADATA_RATIO
     }
 
     /// Returns the file offset at which the last section ends.
-    pub fn sections_end(&self) -> usize {
+    pub(crate) fn sections_end(&self) -> usize {
         self.section(Section::ErrorLog).end
     }
 
     /// Returns the length of the whole file.
-    pub fn file_len(&self) -> usize {
+    pub(crate) fn file_len(&self) -> usize {
         self.sections_end().next_multiple_of(self.page_size)
     }
 

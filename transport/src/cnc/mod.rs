@@ -17,7 +17,8 @@ mod version;
 
 use taranis_runtime::mem::{OutOfRegion, Region, Word64};
 
-pub use attach::{Attach, AttachError, CncProbe, probe_cnc};
+pub(crate) use attach::Attach;
+pub use attach::{AttachError, CncProbe, probe_cnc};
 pub use create::{DriverHeartbeat, NewCnc};
 pub use layout::{Lengths, LengthsRefused};
 pub use version::SemanticVersion;
@@ -81,18 +82,18 @@ impl Cnc {
     }
 
     /// Returns the version of the file's format.
-    pub fn version(&self) -> SemanticVersion {
+    pub(crate) fn version(&self) -> SemanticVersion {
         self.version
     }
 
     /// Returns the section lengths and the page size.
-    pub fn lengths(&self) -> Lengths {
+    pub(crate) fn lengths(&self) -> Lengths {
         self.lengths
     }
 
     /// Returns how long a client may go without a heartbeat before the driver times it out, in
     /// nanoseconds. It is at least 1.
-    pub fn client_liveness_timeout_ns(&self) -> i64 {
+    pub(crate) fn client_liveness_timeout_ns(&self) -> i64 {
         self.identity.client_liveness_timeout_ns
     }
 

@@ -12,7 +12,7 @@ use super::{
 };
 
 /// The correlation id of commands that get no response.
-pub const NULL_ID: i64 = -1;
+pub(crate) const NULL_ID: i64 = -1;
 
 /// The `REMOVE_PUBLICATION` flag that discards unsent data.
 const REVOKE: i64 = 1;
@@ -27,7 +27,7 @@ const REJECT_IMAGE_MIN: usize = 40;
 pub struct Command<'a> {
     /// The id of the sending client. C clients leave it 0 in `REJECT_IMAGE`.
     pub client_id: i64,
-    /// The id that matches the response to this command, or [`NULL_ID`] if there is no response.
+    /// The id that matches the response to this command, or `NULL_ID` if there is no response.
     pub correlation_id: i64,
     /// The requested operation.
     pub body: CommandBody<'a>,
@@ -356,17 +356,6 @@ impl<'a> CommandBody<'a> {
             } => writer.i64(image_correlation_id).i64(position).bytes(reason),
             Self::GetNextAvailableSessionId { stream_id } => writer.i32(stream_id),
         };
-    }
-}
-
-impl CommandRefused {
-    /// Returns the correlation id for the error response, if it could be read.
-    pub const fn correlation_id(&self) -> Option<i64> {
-        match self {
-            Self::UnknownTypeId { correlation_id, .. } | Self::Malformed { correlation_id, .. } => {
-                *correlation_id
-            }
-        }
     }
 }
 

@@ -126,23 +126,23 @@ pub struct PublicationReady<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PublicationError<'a> {
     /// The original registration id of the publication.
-    pub registration_id: i64,
+    pub(crate) registration_id: i64,
     /// The destination's registration id, if the destination was added manually.
-    pub destination_id: Option<i64>,
+    pub(crate) destination_id: Option<i64>,
     /// The session id.
-    pub session_id: i32,
+    pub(crate) session_id: i32,
     /// The stream id.
-    pub stream_id: i32,
+    pub(crate) stream_id: i32,
     /// The receiver id, or −1 for IPC.
-    pub receiver_id: i64,
+    pub(crate) receiver_id: i64,
     /// The receiver's group tag. The Java driver copies the frame's field even if it has no tag.
-    pub group_tag: Option<i64>,
+    pub(crate) group_tag: Option<i64>,
     /// The address that the error came from, if known.
-    pub source: Option<SocketAddr>,
+    pub(crate) source: Option<SocketAddr>,
     /// The error code.
-    pub code: ErrorCode,
+    pub(crate) code: ErrorCode,
     /// The receiver's error message.
-    pub text: &'a [u8],
+    pub(crate) text: &'a [u8],
 }
 
 impl<'a> Event<'a> {
@@ -306,7 +306,7 @@ impl<'a> Event<'a> {
 
 impl<'a> AvailableImage<'a> {
     /// Returns the path of the log buffer file.
-    pub fn log_path(&self) -> &'a Path {
+    pub(crate) fn log_path(&self) -> &'a Path {
         Path::new(OsStr::from_bytes(self.log_file))
     }
 
@@ -337,7 +337,7 @@ impl<'a> AvailableImage<'a> {
 
 impl<'a> PublicationReady<'a> {
     /// Returns the path of the log buffer file.
-    pub fn log_path(&self) -> &'a Path {
+    pub(crate) fn log_path(&self) -> &'a Path {
         Path::new(OsStr::from_bytes(self.log_file))
     }
 

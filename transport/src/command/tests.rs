@@ -119,7 +119,9 @@ mod commands {
                 match Command::decode(type_id, &buffer[..len]) {
                     Err(refused) => {
                         let readable = (len >= 16).then_some(77);
-                        assert_eq!(refused.correlation_id(), readable, "{command:?} at {len}");
+                        let (CommandRefused::UnknownTypeId { correlation_id, .. }
+                        | CommandRefused::Malformed { correlation_id, .. }) = refused;
+                        assert_eq!(correlation_id, readable, "{command:?} at {len}");
                     }
                     // A truncated message may decode in two cases only: `REMOVE_PUBLICATION` in its
                     // older form without flags, and `REJECT_IMAGE` without its padding.

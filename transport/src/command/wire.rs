@@ -12,11 +12,11 @@
 #[error("{field} does not fit: a message of {len} bytes, read up to {at}")]
 pub struct Malformed {
     /// The field that could not be read.
-    pub field: &'static str,
+    pub(crate) field: &'static str,
     /// The offset of that field in the message.
-    pub at: usize,
+    pub(crate) at: usize,
     /// The length of the message in bytes.
-    pub len: usize,
+    pub(crate) len: usize,
 }
 
 /// The error for a buffer that is too short for the message being encoded.
@@ -24,9 +24,9 @@ pub struct Malformed {
 #[error("a message of {need} bytes does not fit into a buffer of {len}")]
 pub struct BufferTooShort {
     /// The length of the message in bytes.
-    pub need: usize,
+    pub(crate) need: usize,
     /// The length of the buffer in bytes.
-    pub len: usize,
+    pub(crate) len: usize,
 }
 
 /// A reader for the fields of one message, in order. As in Aeron, trailing bytes are ignored.

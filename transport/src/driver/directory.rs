@@ -12,7 +12,7 @@ use std::{
 use taranis_runtime::{
     clock::Now,
     invoker::AGENT_TIMES_FILE,
-    io::{Disk, OsDisk, creation_time_ns, permissions::explain},
+    io::{Disk, creation_time_ns, permissions::explain},
     mem::{
         RegionMapper,
         dir_lock::{LOCK_FILE_NAME, Predecessors},
@@ -125,15 +125,7 @@ impl Takeover {
     /// # Errors
     /// Returns a [`DirectoryError`]. After [`DirectoryError::Active`] and
     /// [`DirectoryError::Foreign`], the directory is unchanged.
-    pub fn poll(&self, now: Now) -> Result<Option<Prepared>, DirectoryError> {
-        self.poll_on(&RegionMapper::of_files(), &mut OsDisk, now)
-    }
-
-    /// Like [`Self::poll`], but on the given file system, which may be that of a simulated host.
-    ///
-    /// # Errors
-    /// The same as for [`Self::poll`].
-    pub fn poll_on(
+    pub fn poll(
         &self,
         names: &RegionMapper,
         disk: &mut dyn Disk,
@@ -279,6 +271,7 @@ fn unless_absent(removed: io::Result<()>, path: &Path) -> Result<(), DirectoryEr
 #[cfg(test)]
 mod tests {
     use taranis_runtime::{
+        io::OsDisk,
         mem::{FileRegions, dir_lock::Owner, error_log::DistinctErrorLog},
         testing::{FreshDir, refuse::refusing},
     };
@@ -325,7 +318,10 @@ mod tests {
         let dir = fresh.join("driver");
         let cnc = left_behind(&dir, NOW.epoch_ms() - 10_000);
         for deletes in [false, true] {
-            let error = takeover(&dir, deletes).poll(NOW).unwrap_err().to_string();
+            let error = takeover(&dir, deletes)
+                .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
+                .unwrap_err()
+                .to_string();
             assert!(error.starts_with(dir.to_str().unwrap()), "{error}");
             assert!(
                 error.contains("pid 77") && error.contains("10000 ms old"),
@@ -334,7 +330,10 @@ mod tests {
             assert!(dir.join(CNC_FILE).exists() && dir.join("images/7.logbuffer").exists());
         }
         cnc.heartbeat(NOW.epoch_ms() - 10_001);
-        takeover(&dir, false).poll(NOW).unwrap().unwrap();
+        takeover(&dir, false)
+            .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
+            .unwrap()
+            .unwrap();
         assert!(!dir.join(CNC_FILE).exists() && !dir.join("images/7.logbuffer").exists());
         assert!(dir.join("images").is_dir() && dir.join("publications").is_dir());
         assert!(dir.join("notes.txt").exists());
@@ -356,7 +355,11 @@ mod tests {
                     start_ms: 2,
                 };
                 let previous = [later, Owner { pid, start_ms }].into_iter().collect();
-                let polled = takeover(&dir, deletes).locked(previous).poll(NOW);
+                let polled = takeover(&dir, deletes).locked(previous).poll(
+                    &RegionMapper::of_files(),
+                    &mut OsDisk,
+                    NOW,
+                );
                 assert_eq!(polled.is_ok(), is_taken, "pid {pid} since {start_ms}");
             }
         }
@@ -367,10 +370,16 @@ mod tests {
     fn a_missing_or_short_cnc_file_means_that_no_driver_runs() {
         let fresh = FreshDir::in_shm("takeover-none");
         let dir = fresh.join("a/driver");
-        takeover(&dir, false).poll(NOW).unwrap().unwrap();
+        takeover(&dir, false)
+            .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
+            .unwrap()
+            .unwrap();
         for bytes in [0, 64] {
             fs::write(dir.join(CNC_FILE), vec![1; bytes]).unwrap();
-            takeover(&dir, false).poll(NOW).unwrap().unwrap();
+            takeover(&dir, false)
+                .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
+                .unwrap()
+                .unwrap();
             assert!(!dir.join(CNC_FILE).exists());
         }
     }
@@ -386,10 +395,29 @@ mod tests {
             mono_ns: NOW.mono_ns + ns,
             ..NOW
         };
-        assert_eq!(takeover.poll(NOW).unwrap(), None);
-        assert_eq!(takeover.poll(after(9_999_999_999)).unwrap(), None);
+        assert_eq!(
+            takeover
+                .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
+                .unwrap(),
+            None
+        );
+        assert_eq!(
+            takeover
+                .poll(&RegionMapper::of_files(), &mut OsDisk, after(9_999_999_999))
+                .unwrap(),
+            None
+        );
         assert!(dir.join(CNC_FILE).exists());
-        assert!(takeover.poll(after(10_000_000_000)).unwrap().is_some());
+        assert!(
+            takeover
+                .poll(
+                    &RegionMapper::of_files(),
+                    &mut OsDisk,
+                    after(10_000_000_000)
+                )
+                .unwrap()
+                .is_some()
+        );
     }
 
     /// A dead driver's errors are saved next to its directory, unless `dir_delete_on_start` is set
@@ -402,7 +430,10 @@ mod tests {
             let cnc = left_behind(&dir, -1);
             let mut log = DistinctErrorLog::new(cnc.cnc().error_log().clone()).unwrap();
             log.record(NOW.epoch_ms(), 1, "out of luck").unwrap();
-            let prepared = takeover(&dir, deletes).poll(NOW).unwrap().unwrap();
+            let prepared = takeover(&dir, deletes)
+                .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
+                .unwrap()
+                .unwrap();
             let Some(path) = prepared.saved_errors else {
                 assert!(deletes);
                 continue;
@@ -436,7 +467,9 @@ mod tests {
         let cnc = left_behind(&dir, -1);
         let mut log = DistinctErrorLog::new(cnc.cnc().error_log().clone()).unwrap();
         log.record(NOW.epoch_ms(), 1, "out of luck").unwrap();
-        let prepared = refusing(PWRITE64, EINVAL, || takeover(&dir, false).poll(NOW));
+        let prepared = refusing(PWRITE64, EINVAL, || {
+            takeover(&dir, false).poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
+        });
         assert_eq!(prepared.unwrap().unwrap().saved_errors, None);
         assert_eq!(fs::read_dir(fresh.path()).unwrap().count(), 1);
     }
@@ -449,9 +482,16 @@ mod tests {
         let mut bytes = vec![0; 4096];
         bytes[..4].copy_from_slice(&SemanticVersion::new(9, 0, 0).to_wire().to_le_bytes());
         fs::write(dir.join(CNC_FILE), bytes).unwrap();
-        let error = takeover(&dir, false).poll(NOW).unwrap_err();
+        let error = takeover(&dir, false)
+            .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
+            .unwrap_err();
         assert!(matches!(error, DirectoryError::Foreign(_)), "{error}");
-        assert!(takeover(&dir, true).poll(NOW).unwrap().is_some());
+        assert!(
+            takeover(&dir, true)
+                .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
+                .unwrap()
+                .is_some()
+        );
     }
 
     #[test]

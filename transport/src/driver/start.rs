@@ -80,7 +80,7 @@ pub enum StartError {
 /// (`remove_log_buffers`).
 pub struct MediaDriver {
     /// The absolute path of the directory through which clients connect.
-    pub directory: PathBuf,
+    pub(crate) directory: PathBuf,
     /// The agent for the `conductor` role.
     pub conductor: DriverConductor,
     /// The agent for the `sender` role.

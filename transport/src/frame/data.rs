@@ -60,15 +60,15 @@ pub struct DataHeader {
 
 impl DataHeader {
     /// The length of the header in bytes.
-    pub const LENGTH: usize = DATA_HEADER_LENGTH;
+    pub(crate) const LENGTH: usize = DATA_HEADER_LENGTH;
     /// Marks the first fragment of a message.
     pub const FLAG_BEGIN: u8 = 0x80;
     /// Marks the last fragment of a message.
     pub const FLAG_END: u8 = 0x40;
     /// In a heartbeat, marks the end of the stream.
-    pub const FLAG_EOS: u8 = 0x20;
+    pub(crate) const FLAG_EOS: u8 = 0x20;
     /// In a heartbeat, indicates that the publication was revoked.
-    pub const FLAG_REVOKED: u8 = 0x10;
+    pub(crate) const FLAG_REVOKED: u8 = 0x10;
     /// The flags of a message that fits in one fragment.
     pub const FLAGS_UNFRAGMENTED: u8 = Self::FLAG_BEGIN | Self::FLAG_END;
 
@@ -173,7 +173,7 @@ pub struct Heartbeat {
 
 impl Heartbeat {
     /// The length of a heartbeat datagram in bytes.
-    pub const LENGTH: usize = DATA_HEADER_LENGTH;
+    pub(crate) const LENGTH: usize = DATA_HEADER_LENGTH;
 
     /// Encodes the frame at the start of `out` and returns its length in bytes.
     ///
@@ -256,7 +256,7 @@ impl<'a> DataDatagram<'a> {
 
     /// Returns whether this is a heartbeat, which is exactly 32 bytes with a frame length of 0.
     #[must_use]
-    pub const fn is_heartbeat(&self) -> bool {
+    pub(crate) const fn is_heartbeat(&self) -> bool {
         self.header.frame_length == 0 && self.bytes.len() == DATA_HEADER_LENGTH
     }
 
@@ -334,16 +334,6 @@ impl<'a> DataDatagram<'a> {
             copied: self.bytes.len(),
         })
     }
-
-    /// Returns an iterator over the complete frames in the datagram, with their offsets. It stops
-    /// at the first incomplete or invalid frame, and is empty for a heartbeat.
-    #[must_use]
-    pub const fn frames(&self) -> DataFrames<'a> {
-        DataFrames {
-            bytes: self.bytes,
-            at: 0,
-        }
-    }
 }
 
 /// Returns whether `frame` has the same length, version, flags and type as `other`, and has the
@@ -384,32 +374,5 @@ const fn aligned(length: i32) -> Option<i32> {
     match length.checked_add(FRAME_ALIGNMENT.wrapping_sub(1)) {
         Some(sum) => Some(sum & FRAME_ALIGNMENT.wrapping_neg()),
         None => None,
-    }
-}
-
-/// An iterator over the complete data and padding frames of a datagram, which
-/// [`DataDatagram::frames`] returns.
-#[derive(Debug, Clone)]
-pub struct DataFrames<'a> {
-    bytes: &'a [u8],
-    at: usize,
-}
-
-impl<'a> Iterator for DataFrames<'a> {
-    /// The frame's offset in the datagram, its header and its payload.
-    type Item = (usize, DataHeader, &'a [u8]);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let rest = self.bytes.get(self.at..)?;
-        let header = DataHeader::decode(rest)
-            .ok()
-            .filter(|header| header.frame_length >= FRAME_ALIGNMENT)?;
-        let frame = rest.get(..usize::try_from(header.frame_length).ok()?)?;
-        let payload = frame.get(DATA_HEADER_LENGTH..)?;
-        let offset = self.at;
-        self.at = self
-            .at
-            .checked_add(usize::try_from(aligned(header.frame_length)?).ok()?)?;
-        Some((offset, header, payload))
     }
 }

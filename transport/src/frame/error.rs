@@ -55,18 +55,13 @@ pub struct ErrorFrame<'a> {
 
 impl<'a> ErrorFrame<'a> {
     /// The length in bytes of the fields before the text.
-    pub const HEADER_LENGTH: usize = 40;
+    pub(crate) const HEADER_LENGTH: usize = 40;
 
     /// Decodes an ERR frame.
     ///
     /// # Errors
-    /// Fails if the packet is not an ERR frame, is shorter than 40 bytes, or its frame length
-    /// exceeds the packet. Also fails if the text exceeds 1023 bytes or the frame (03 §1.11.2 rule
-    /// 6).
-    pub fn decode(packet: &'a [u8]) -> Result<Self, Invalid> {
-        Self::from_packet(BaseHeader::decode_as(packet, FrameType::Error)?, packet)
-    }
-
+    /// Fails if the packet is shorter than 40 bytes, or than its frame length.
+    /// Also fails if the text exceeds 1023 bytes or the frame (03 §1.11.2 rule 6).
     pub(super) fn from_packet(base: BaseHeader, packet: &'a [u8]) -> Result<Self, Invalid> {
         let Some((header, rest)) = packet.split_first_chunk::<{ ErrorFrame::HEADER_LENGTH }>()
         else {

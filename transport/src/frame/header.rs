@@ -49,7 +49,7 @@ pub(super) const TOO_SMALL_TO_ENCODE: Invalid =
 /// The frame types of the protocol. The reserved ids (8, 9, 10 and −1) are rejected as unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i16)]
-pub enum FrameType {
+pub(crate) enum FrameType {
     /// Padding, which subscribers skip, such as the unused end of a term.
     Pad = 0x00,
     /// Data, or a heartbeat.
@@ -110,18 +110,18 @@ impl FrameType {
 
 /// A validated base header. Its length is not negative, its version is 0 and its type is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct BaseHeader {
+pub(crate) struct BaseHeader {
     /// The unaligned length of the header and body in bytes. It is 0 only in a heartbeat.
-    pub frame_length: i32,
+    pub(crate) frame_length: i32,
     /// Flags, whose meaning depends on the type.
-    pub flags: u8,
+    pub(crate) flags: u8,
     /// The type of the frame.
-    pub frame_type: FrameType,
+    pub(crate) frame_type: FrameType,
 }
 
 impl BaseHeader {
     /// The length of the header in bytes.
-    pub const LENGTH: usize = 8;
+    pub(crate) const LENGTH: usize = 8;
 
     /// Decodes the header at the start of a packet, with the checks that apply to every frame type
     /// (03 §1.11.2 rule 1).
@@ -130,7 +130,7 @@ impl BaseHeader {
     /// Fails if the packet is shorter than eight bytes, or has an unsupported version, a negative
     /// length or an unknown type.
     #[inline]
-    pub fn decode(packet: &[u8]) -> Result<Self, Invalid> {
+    pub(crate) fn decode(packet: &[u8]) -> Result<Self, Invalid> {
         let Some(head) = packet.first_chunk::<{ Self::LENGTH }>() else {
             return Err(Invalid::because("a packet must have at least 8 bytes"));
         };

@@ -41,9 +41,10 @@ mod rttm;
 mod setup;
 mod status;
 
-pub use data::{DataDatagram, DataFrames, DataHeader, Heartbeat, StreamState, TermSpan};
+pub use data::{DataDatagram, DataHeader, Heartbeat, StreamState, TermSpan};
 pub use error::ErrorFrame;
-pub use header::{BaseHeader, FrameType, Invalid};
+pub use header::Invalid;
+pub(crate) use header::{BaseHeader, FrameType};
 pub use nak::Nak;
 pub use resolution::{Entries, EntryFault, Resolution, ResolutionEntry, ResolutionWriter};
 pub use response_setup::ResponseSetup;

@@ -46,17 +46,12 @@ pub struct Nak {
 
 impl Nak {
     /// The length of the frame in bytes.
-    pub const LENGTH: usize = 28;
+    pub(crate) const LENGTH: usize = 28;
 
     /// Decodes a NAK. Call [`check`](Self::check) to validate its range against the publication.
     ///
     /// # Errors
-    /// Fails if the packet is not a NAK, is shorter than 28 bytes, or its frame length exceeds the
-    /// packet.
-    pub fn decode(packet: &[u8]) -> Result<Self, Invalid> {
-        Self::from_packet(BaseHeader::decode_as(packet, FrameType::Nak)?, packet)
-    }
-
+    /// Fails if the packet is shorter than 28 bytes, or than its frame length.
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
         let rule = "a NAK must have at least 28 bytes";
         let frame = base.fixed::<{ Self::LENGTH }>(packet, rule)?;

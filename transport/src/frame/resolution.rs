@@ -53,9 +53,9 @@ pub struct Resolution<'a> {
 
 impl<'a> Resolution<'a> {
     /// The length in bytes of the header before the entries.
-    pub const HEADER_LENGTH: usize = BaseHeader::LENGTH;
+    pub(crate) const HEADER_LENGTH: usize = BaseHeader::LENGTH;
     /// The shortest frame: a header and an IPv4 entry without a name.
-    pub const MIN_LENGTH: usize = 22;
+    pub(crate) const MIN_LENGTH: usize = 22;
 
     /// Decodes a RES frame.
     ///
@@ -109,11 +109,11 @@ pub struct ResolutionEntry<'a> {
 
 impl ResolutionEntry<'_> {
     /// Marks an entry that describes the sending driver.
-    pub const FLAG_SELF: u8 = 0x80;
+    pub(crate) const FLAG_SELF: u8 = 0x80;
 
     /// Returns the encoded length of the entry in bytes, including padding.
     #[must_use]
-    pub const fn encoded_length(&self) -> usize {
+    pub(crate) const fn encoded_length(&self) -> usize {
         let header = match self.address {
             IpAddr::V4(_) => ENTRY_HEADER_V4,
             IpAddr::V6(_) => ENTRY_HEADER_V6,

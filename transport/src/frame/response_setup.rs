@@ -35,20 +35,12 @@ pub struct ResponseSetup {
 
 impl ResponseSetup {
     /// The length of the frame in bytes.
-    pub const LENGTH: usize = 20;
+    pub(crate) const LENGTH: usize = 20;
 
     /// Decodes an `RSP_SETUP` frame.
     ///
     /// # Errors
-    /// Fails if the packet has another type, is shorter than 20 bytes, or its frame length exceeds
-    /// the packet.
-    pub fn decode(packet: &[u8]) -> Result<Self, Invalid> {
-        Self::from_packet(
-            BaseHeader::decode_as(packet, FrameType::ResponseSetup)?,
-            packet,
-        )
-    }
-
+    /// Fails if the packet is shorter than 20 bytes, or than its frame length.
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
         let rule = "a response setup must have at least 20 bytes";
         let frame = base.fixed::<{ Self::LENGTH }>(packet, rule)?;

@@ -49,7 +49,7 @@ pub struct Rttm {
 
 impl Rttm {
     /// The length of the frame in bytes.
-    pub const LENGTH: usize = 40;
+    pub(crate) const LENGTH: usize = 40;
     /// Requests a reply. Despite its name, this flag is set on the request and not on the reply.
     pub const FLAG_REPLY: u8 = 0x80;
 
@@ -72,12 +72,7 @@ impl Rttm {
     /// Decodes an RTTM frame.
     ///
     /// # Errors
-    /// Fails if the packet has another type, is shorter than 40 bytes, or its frame length exceeds
-    /// the packet.
-    pub fn decode(packet: &[u8]) -> Result<Self, Invalid> {
-        Self::from_packet(BaseHeader::decode_as(packet, FrameType::Rttm)?, packet)
-    }
-
+    /// Fails if the packet is shorter than 40 bytes, or than its frame length.
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
         let rule = "a round-trip measurement must have at least 40 bytes";
         let frame = base.fixed::<{ Self::LENGTH }>(packet, rule)?;

@@ -44,7 +44,7 @@ const _: () = assert!(TTL + 4 == Setup::LENGTH);
 /// Both decoding and encoding validate the frame with [`check`](Self::check).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Setup {
-    /// The frame's flags. See [`Setup::FLAG_SEND_RESPONSE`] and [`Setup::FLAG_GROUP`].
+    /// The frame's flags. See `Setup::FLAG_SEND_RESPONSE` and [`Setup::FLAG_GROUP`].
     pub flags: u8,
     /// The offset of the sender's position in the active term.
     pub term_offset: i32,
@@ -66,31 +66,22 @@ pub struct Setup {
 
 impl Setup {
     /// The length of the frame in bytes.
-    pub const LENGTH: usize = 40;
+    pub(crate) const LENGTH: usize = 40;
     /// Indicates that the publication requests a response channel.
-    pub const FLAG_SEND_RESPONSE: u8 = 0x80;
+    pub(crate) const FLAG_SEND_RESPONSE: u8 = 0x80;
     /// Indicates that the sender has group semantics (multicast or multi-destination).
     pub const FLAG_GROUP: u8 = 0x40;
 
     /// Returns whether the publication requests a response channel.
     #[must_use]
-    pub const fn wants_response(&self) -> bool {
+    pub(crate) const fn wants_response(&self) -> bool {
         self.flags & Self::FLAG_SEND_RESPONSE != 0
     }
 
     /// Returns whether the sender has group semantics.
     #[must_use]
-    pub const fn is_group(&self) -> bool {
+    pub(crate) const fn is_group(&self) -> bool {
         self.flags & Self::FLAG_GROUP != 0
-    }
-
-    /// Decodes and fully validates a SETUP frame.
-    ///
-    /// # Errors
-    /// Fails if the packet is not a SETUP, is shorter than 40 bytes, or fails
-    /// [`check`](Self::check).
-    pub fn decode(packet: &[u8]) -> Result<Self, Invalid> {
-        Self::from_packet(BaseHeader::decode_as(packet, FrameType::Setup)?, packet)
     }
 
     /// Decodes the fields after the base header. The frame length is not checked against the

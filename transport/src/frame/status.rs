@@ -55,7 +55,7 @@ pub enum GroupTag {
 /// A status message, which reports a receiver's consumption position and window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StatusMessage {
-    /// The flags. See [`StatusMessage::FLAG_SEND_SETUP`] and [`StatusMessage::FLAG_EOS`].
+    /// The flags. See `StatusMessage::FLAG_SEND_SETUP` and [`StatusMessage::FLAG_EOS`].
     pub flags: u8,
     /// The session id.
     pub session_id: i32,
@@ -75,23 +75,23 @@ pub struct StatusMessage {
 
 impl StatusMessage {
     /// The length in bytes of a frame without a group tag.
-    pub const LENGTH: usize = 36;
+    pub(crate) const LENGTH: usize = 36;
     /// The length in bytes of a frame with a group tag.
-    pub const LENGTH_WITH_GROUP_TAG: usize = 44;
+    pub(crate) const LENGTH_WITH_GROUP_TAG: usize = 44;
     /// Requests a SETUP frame from the sender. The term id, offset and window are then 0.
-    pub const FLAG_SEND_SETUP: u8 = 0x80;
+    pub(crate) const FLAG_SEND_SETUP: u8 = 0x80;
     /// Indicates that the receiver is leaving the stream.
     pub const FLAG_EOS: u8 = 0x40;
 
     /// Returns whether the receiver requests a SETUP frame.
     #[must_use]
-    pub const fn asks_for_setup(&self) -> bool {
+    pub(crate) const fn asks_for_setup(&self) -> bool {
         self.flags & Self::FLAG_SEND_SETUP != 0
     }
 
     /// Returns whether the receiver is leaving the stream.
     #[must_use]
-    pub const fn is_end_of_stream(&self) -> bool {
+    pub(crate) const fn is_end_of_stream(&self) -> bool {
         self.flags & Self::FLAG_EOS != 0
     }
 
@@ -99,15 +99,7 @@ impl StatusMessage {
     /// against the publication.
     ///
     /// # Errors
-    /// Fails if the packet has another type, is shorter than 36 bytes, or its frame length exceeds
-    /// the packet.
-    pub fn decode(packet: &[u8]) -> Result<Self, Invalid> {
-        Self::from_packet(
-            BaseHeader::decode_as(packet, FrameType::StatusMessage)?,
-            packet,
-        )
-    }
-
+    /// Fails if the packet is shorter than 36 bytes, or than its frame length.
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
         let rule = "a status message must have at least 36 bytes";
         let frame = base.fixed::<{ Self::LENGTH }>(packet, rule)?;

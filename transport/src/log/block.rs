@@ -8,6 +8,7 @@ use super::{
     shape::Place,
     term::Terms,
 };
+use crate::log::Places as _;
 
 /// A contiguous run of committed frames in one term: either data frames or a single padding frame.
 #[derive(Debug)]
@@ -184,17 +185,6 @@ impl<'a> Block<'a> {
         })
     }
 
-    /// Returns the bytes of [`Block::bytes`] as a `Span`, a range of memory that can be passed to
-    /// the kernel for I/O.
-    ///
-    /// The caller must not advance the reader's position past them (`Reader::commit`) until the I/O
-    /// has completed.
-    pub fn span(&self) -> Span {
-        self.terms
-            .span(self.position, self.meaningful())
-            .expect("a block lies inside its term")
-    }
-
     #[inline]
     fn meaningful(&self) -> i32 {
         if self.is_padding {
@@ -203,4 +193,16 @@ impl<'a> Block<'a> {
             self.length
         }
     }
+}
+
+/// Returns the bytes of [`Block::bytes`] as a `Span`, a range of memory that can be passed to
+/// the kernel for I/O.
+///
+/// The caller must not advance the reader's position past them (`Reader::commit`) until the I/O
+/// has completed.
+pub fn span_of(block: &Block<'_>) -> Span {
+    block
+        .terms
+        .span(block.position, block.meaningful())
+        .expect("a block lies inside its term")
 }

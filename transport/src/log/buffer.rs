@@ -20,6 +20,7 @@ use super::{
     term::Terms,
     unblock::Unblocker,
 };
+use crate::log::Places as _;
 
 /// A log buffer, which holds the terms of one stream and provides handles to them.
 ///

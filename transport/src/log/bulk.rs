@@ -22,6 +22,7 @@ use super::{
     frame::{FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, frame_length, reserved_value},
     term::{Term, Terms},
 };
+use crate::log::Places as _;
 
 const STRIPE: usize = FRAME_ALIGNMENT as usize;
 const WORD: usize = size_of::<AtomicI32>();

@@ -15,6 +15,7 @@ use super::{
     frame::{FRAME_ALIGNMENT, HEADER_LENGTH},
     term::Terms,
 };
+use crate::log::Places as _;
 
 /// The range that Linux maps on a single read fault (fault-around), provided the pages are
 /// resident.

@@ -54,10 +54,10 @@ pub const METADATA_LENGTH: usize = 4096;
 pub const LOG_LENGTH_MIN: usize = PARTITIONS * TERM_MIN_LENGTH as usize + METADATA_LENGTH;
 
 /// The minimum page size of a log file.
-pub const PAGE_SIZE_MIN: i32 = 4 * 1024;
+pub(crate) const PAGE_SIZE_MIN: i32 = 4 * 1024;
 
 /// The maximum page size of a log file.
-pub const PAGE_SIZE_MAX: i32 = 1024 * 1024 * 1024;
+pub(crate) const PAGE_SIZE_MAX: i32 = 1024 * 1024 * 1024;
 
 /// Returns the length of a log file: three terms and the metadata, rounded up to whole pages. Both
 /// arguments must be powers of two within their allowed ranges.

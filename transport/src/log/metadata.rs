@@ -156,7 +156,7 @@ impl Default for Constants {
 
 impl Constants {
     /// Returns the maximum payload length of one frame, in bytes.
-    pub fn max_payload_length(&self) -> usize {
+    pub(crate) fn max_payload_length(&self) -> usize {
         (self.mtu - HEADER_LENGTH).max(0) as usize
     }
 

@@ -1,7 +1,7 @@
 //! The log buffer, whose three terms hold a stream's frames in rotation, with both its producer and
 //! its consumer side (02 §3–§5).
 //!
-//! Read [`shape`] first (positions, terms and offsets), then [`buffer`]. A [`LogBuffer`] is created
+//! Read [`shape`] first (positions, terms and offsets), then `buffer`. A [`LogBuffer`] is created
 //! or attached to, and provides handles that each permit one kind of access:
 //!
 //! ```text
@@ -64,7 +64,7 @@
 //! - A publisher stalls *inside* a claim for longer than the unblock timeout and then continues,
 //!   after its frame has been turned into padding.
 //! - An untethered subscriber falls so far behind that the driver no longer waits for it. It gets
-//!   no further frame (see [`read`]), but the one that it reads in place can be overwritten.
+//!   no further frame (see `read`), but the one that it reads in place can be overwritten.
 //! - The driver stops waiting for a subscriber whose handler is still reading. This happens if
 //!   another thread closes the client or drops the subscription that the image was taken from, or
 //!   if the process was paused for longer than the client liveness timeout.
@@ -85,27 +85,27 @@
 )]
 
 pub(crate) mod append;
-pub mod assemble;
-pub mod block;
-pub mod buffer;
+mod assemble;
+mod block;
+mod buffer;
 mod bulk;
-pub mod claim;
+mod claim;
 pub mod clean;
 pub mod frame;
-pub mod latch;
+mod latch;
 pub mod layout;
 pub mod load;
-pub mod metadata;
+mod metadata;
 mod network;
 pub(crate) mod position;
 pub(crate) mod prefault;
-pub mod read;
+pub(crate) mod read;
 pub mod shape;
-pub mod status;
+pub(crate) mod status;
 mod strides;
 mod term;
 pub mod testing;
-pub mod unblock;
+mod unblock;
 pub use append::concurrent;
 pub use append::exclusive;
 pub use append::tail;
@@ -118,7 +118,7 @@ pub use append::concurrent::ConcurrentAppender;
 pub use append::exclusive::Appender;
 pub use append::tail::Tails;
 pub use assemble::{Assembler, ImageAssembler};
-pub use block::Block;
+pub use block::{Block, span_of};
 pub use buffer::LogBuffer;
 pub(crate) use bulk::PayloadCopy;
 pub use claim::{Claim, Refused};
@@ -131,6 +131,6 @@ pub use network::insert::{Inserted, Inserter};
 pub use network::origin::Origin;
 pub use network::scan::{Available, Scanner};
 pub use read::{Action, Frames, Reader};
-pub use shape::{Partition, Place, Shape};
+pub use shape::{Partition, Place, Places, Shape};
 pub use status::{Status, StatusWriter};
 pub use unblock::Unblocker;

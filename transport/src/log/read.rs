@@ -23,6 +23,7 @@ use super::{
     strides::{self, Strides},
     term::{Term, Terms},
 };
+use crate::log::Places as _;
 
 /// The action that a controlled poll's handler returns for a fragment. Spec 02 §5.2 gives the
 /// numeric values in Aeron's C client.
@@ -83,7 +84,11 @@ impl Reader {
     /// Makes the reader wake a parked driver each time it has consumed a fixed number of bytes, so
     /// that the driver moves the window in time.
     #[must_use]
-    pub fn with_remote_waker(mut self, is_ipc: bool, remote_waker: Arc<RemoteWaker>) -> Self {
+    pub(crate) fn with_remote_waker(
+        mut self,
+        is_ipc: bool,
+        remote_waker: Arc<RemoteWaker>,
+    ) -> Self {
         let stride = strides::stride(is_ipc, self.shape().term_length());
         self.strides = Strides::new(stride, remote_waker);
         self
@@ -99,7 +104,7 @@ impl Reader {
     /// Returns the log's term length and initial term id, with the position arithmetic based on
     /// them.
     #[inline]
-    pub fn shape(&self) -> &Shape {
+    pub(crate) fn shape(&self) -> &Shape {
         self.terms.shape()
     }
 

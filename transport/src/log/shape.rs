@@ -8,7 +8,7 @@ use crate::frame::limits::{
 };
 
 /// The number of term partitions in a log.
-pub const PARTITIONS: usize = 3;
+pub(crate) const PARTITIONS: usize = 3;
 
 /// The term length and initial term id of a log, with the conversions between positions, term ids
 /// and term offsets.
@@ -99,19 +99,6 @@ impl Shape {
         (is_offset && self.term_count(term_id) >= 0).then(|| self.position(term_id, term_offset))
     }
 
-    /// Returns the partition, term and offset of `position`. An unaligned position is rounded down.
-    #[inline]
-    pub fn place(&self, position: i64) -> Place {
-        // The term count fits in 32 bits, because positions end at 2^31 terms.
-        let count = (position >> self.bits) as i32;
-        Place {
-            partition: Partition::of(count),
-            term_count: count,
-            term_id: self.term_id(count),
-            offset: self.offset(position),
-        }
-    }
-
     /// Returns the position at which the term containing `position` starts.
     #[inline]
     pub fn term_begin(&self, position: i64) -> i64 {
@@ -126,7 +113,7 @@ impl Shape {
     }
 
     /// Returns whether `position` is a multiple of 32 from 0 to the maximum position inclusive.
-    pub fn is_position(&self, position: i64) -> bool {
+    pub(crate) fn is_position(&self, position: i64) -> bool {
         (0..=self.max_position()).contains(&position) && self.is_frame_position(position)
     }
 
@@ -138,14 +125,8 @@ impl Shape {
 
     /// Returns whether both positions lie in the same term.
     #[inline]
-    pub fn same_term(&self, one: i64, other: i64) -> bool {
+    pub(crate) fn same_term(&self, one: i64, other: i64) -> bool {
         one >> self.bits == other >> self.bits
-    }
-
-    /// Returns the offset of `place` in the log file.
-    #[inline]
-    pub fn file_offset(&self, place: Place) -> usize {
-        self.partition_start(place.partition) + place.offset as usize
     }
 
     /// Returns the offset in the log file at which a partition starts.
@@ -159,6 +140,34 @@ impl Shape {
     fn offset(&self, position: i64) -> i32 {
         // The masked value is less than the term length, so it fits in an `i32`.
         (position & i64::from(self.term_length - FRAME_ALIGNMENT)) as i32
+    }
+}
+
+/// Locates positions in a log buffer of a given [`Shape`].
+pub trait Places {
+    /// Returns the partition, term and offset of `position`. An unaligned position is rounded down.
+    fn place(&self, position: i64) -> Place;
+
+    /// Returns the offset of `place` in the log file.
+    fn file_offset(&self, place: Place) -> usize;
+}
+
+impl Places for Shape {
+    #[inline]
+    fn place(&self, position: i64) -> Place {
+        // The term count fits in 32 bits, because positions end at 2^31 terms.
+        let count = (position >> self.bits) as i32;
+        Place {
+            partition: Partition::of(count),
+            term_count: count,
+            term_id: self.term_id(count),
+            offset: self.offset(position),
+        }
+    }
+
+    #[inline]
+    fn file_offset(&self, place: Place) -> usize {
+        self.partition_start(place.partition) + place.offset as usize
     }
 }
 
@@ -178,7 +187,7 @@ pub struct Place {
     /// The partition that holds the term.
     pub partition: Partition,
     /// The number of terms before this one.
-    pub term_count: i32,
+    pub(crate) term_count: i32,
     /// The id of the term.
     pub term_id: i32,
     /// The offset of the frame in the term, a multiple of 32 that is less than the term length.
@@ -203,7 +212,7 @@ impl Partition {
 
     /// Returns the partition of a term, which is its term count modulo three.
     #[inline]
-    pub fn of(term_count: i32) -> Self {
+    pub(crate) fn of(term_count: i32) -> Self {
         // A valid count is never negative, but a corrupt one still gives an index below three.
         Self(match term_count.cast_unsigned() % 3 {
             0 => PartitionIndex::First,
@@ -214,7 +223,7 @@ impl Partition {
 
     /// Returns the partition of the next term.
     #[inline]
-    pub fn next(self) -> Self {
+    pub(crate) fn next(self) -> Self {
         Self(match self.0 {
             PartitionIndex::First => PartitionIndex::Second,
             PartitionIndex::Second => PartitionIndex::Last,
@@ -233,25 +242,25 @@ impl Partition {
 /// unsigned offset after the last claim, which exceeds the term length once a claim has overrun the
 /// term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RawTail(pub i64);
+pub(crate) struct RawTail(pub i64);
 
 impl RawTail {
     /// Packs a term id and an offset into a raw tail.
     #[inline]
-    pub fn pack(term_id: i32, offset: i32) -> Self {
+    pub(crate) fn pack(term_id: i32, offset: i32) -> Self {
         Self((i64::from(term_id) << 32) | i64::from(offset.cast_unsigned()))
     }
 
     /// Returns the term id.
     #[inline]
-    pub fn term_id(self) -> i32 {
+    pub(crate) fn term_id(self) -> i32 {
         (self.0 >> 32) as i32
     }
 
     /// Returns the offset after the last claim, clamped to the term length and rounded down to the
     /// frame alignment.
     #[inline]
-    pub fn offset(self, shape: &Shape) -> i32 {
+    pub(crate) fn offset(self, shape: &Shape) -> i32 {
         // The offset is the low half, read as unsigned.
         let low = self.0 as u32;
         low.min(shape.term_length.cast_unsigned()).cast_signed() & !(FRAME_ALIGNMENT - 1)

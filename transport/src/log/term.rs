@@ -27,6 +27,7 @@ use super::{
     frame::{FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, TYPE_PAD, aligned, halves, type_of},
     shape::{PARTITIONS, Partition, Shape},
 };
+use crate::log::Places as _;
 
 const KIND_AT: usize = 4;
 const OFFSET_SESSION_AT: usize = 8;

@@ -7,6 +7,7 @@ use super::{
     shape::Place,
     term::Terms,
 };
+use crate::log::Places as _;
 
 /// The driver's handle for unblocking a publication whose consumers cannot advance.
 ///
@@ -117,7 +118,7 @@ impl Unblocker {
 mod tests {
     use taranis_runtime::mem::Region;
 
-    use crate::log::{Constants, LogBuffer, layout::LOG_LENGTH_MIN};
+    use crate::log::{Constants, LogBuffer, Places as _, layout::LOG_LENGTH_MIN};
 
     /// Before an unwritten claim is padded, it is scanned again backwards. That detects a publisher
     /// that resumed while the claim's end was being searched for (02 §5.4).

@@ -68,7 +68,7 @@ impl Users {
 
     /// Verifies credentials of the form `user:password` and returns the user's name if they are
     /// valid. This blocks for a time that depends on the hash's cost.
-    pub fn find<'c>(&self, encoded_credentials: &'c [u8]) -> Option<&'c str> {
+    pub(crate) fn find<'c>(&self, encoded_credentials: &'c [u8]) -> Option<&'c str> {
         let credentials = std::str::from_utf8(encoded_credentials).ok()?;
         let (name, password) = credentials.split_once(':')?;
         let hash = self.hashes.get(name);

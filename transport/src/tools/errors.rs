@@ -1,23 +1,10 @@
 //! A report of a driver's distinct errors, in the format of Aeron's `ErrorStat` (spec 04 §5.1).
 
-use std::{fmt::Write as _, path::Path};
+use std::fmt::Write as _;
 
-use taranis_runtime::mem::{RegionMapper, error_log::ErrorLogReader};
+use taranis_runtime::mem::error_log::ErrorLogReader;
 
-use super::{
-    date, printable,
-    stat::{StatError, driver_in},
-};
-
-/// Returns the number of distinct errors of the driver in `aeron_dir`, and a report that lists each
-/// with its count and times. The driver does not have to be running.
-///
-/// # Errors
-/// Returns [`StatError`] if the driver's CnC file cannot be read.
-pub fn report(names: &RegionMapper, aeron_dir: &Path) -> Result<(usize, String), StatError> {
-    let (_, cnc) = driver_in(names, aeron_dir)?;
-    Ok(report_of(&ErrorLogReader::new(cnc.error_log().clone())))
-}
+use super::{date, printable};
 
 /// Returns the number of distinct errors in `log`, and a report that lists them.
 pub(crate) fn report_of(log: &ErrorLogReader) -> (usize, String) {
@@ -55,7 +42,7 @@ impl DistinctError {
     }
 }
 
-/// Formats `errors` in the same way as [`report`].
+/// Returns a report that lists each of `errors` with its count and times.
 pub fn text(errors: &[DistinctError]) -> String {
     let mut report = String::new();
     for seen in errors {

@@ -60,7 +60,7 @@ impl Sample {
     }
 
     /// Returns a client's name, from the label of its heartbeat counter.
-    pub fn client_name(&self, client_id: i64) -> Option<&str> {
+    pub(crate) fn client_name(&self, client_id: i64) -> Option<&str> {
         let mut heartbeats = self.of_type(type_id::CLIENT_HEARTBEAT);
         let heartbeat = heartbeats.find(|it| it.registration_id == client_id)?;
         let (_, rest) = heartbeat.label.split_once(" name=")?;

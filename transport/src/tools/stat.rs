@@ -12,7 +12,7 @@ use taranis_runtime::{
     clock::Now,
     mem::{
         RegionMapper,
-        counters::{BadCounters, CountersReader},
+        counters::{BadCounters, CountersAccess as _, CountersReader},
         error_log::ErrorLogReader,
     },
 };

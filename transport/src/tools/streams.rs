@@ -23,7 +23,7 @@ pub struct Stream {
     /// The publisher position, or for an image the highest position received.
     pub position: i64,
     /// The publisher limit, or `None` for an image.
-    pub limit: Option<i64>,
+    pub(crate) limit: Option<i64>,
     /// The number of NAKs that a publication received or an image sent, or `None` for IPC.
     pub naks: Option<i64>,
     /// The sender, receiver and subscribers that consume the stream.

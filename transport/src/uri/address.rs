@@ -29,7 +29,7 @@ pub enum Scope {
 impl Host {
     /// Returns the socket address, or `None` if a hostname or a named scope must be resolved first.
     #[must_use]
-    pub const fn literal(&self, port: u16) -> Option<SocketAddr> {
+    pub(crate) const fn literal(&self, port: u16) -> Option<SocketAddr> {
         match self {
             Self::Address(address) => Some(SocketAddr::new(*address, port)),
             Self::Scoped(address, Scope::Index(index)) => {
@@ -80,7 +80,7 @@ impl Host {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostPort {
     /// The original text.
-    pub text: String,
+    pub(crate) text: String,
     /// The host.
     pub host: Host,
     /// The port, or 0 for a wildcard port.

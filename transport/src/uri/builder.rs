@@ -17,8 +17,7 @@ const LEAST_MTU_LENGTH: i32 = 64;
 /// [`build`](Self::build) validates all values with the driver's rules.
 ///
 /// ```
-/// use taranis_transport::uri::{ChannelUriBuilder, Media};
-///
+/// # use taranis_transport::uri::{ChannelUriBuilder, Media};
 /// let channel = ChannelUriBuilder::new(Media::Udp)
 ///     .set("endpoint", "localhost:40123")
 ///     .size("term-length", 64 * 1024)

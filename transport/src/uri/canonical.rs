@@ -22,13 +22,13 @@ use std::net::{IpAddr, SocketAddr};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UdpNames {
     /// The channel URI.
-    pub uri: ChannelUri,
+    pub(crate) uri: ChannelUri,
     /// The address that a publication sends to or a subscription binds.
     pub endpoint: Option<HostPort>,
     /// The control address.
     pub control: Option<HostPort>,
     /// The local interface.
-    pub interface: Option<InterfaceSpec>,
+    pub(crate) interface: Option<InterfaceSpec>,
 }
 
 /// The resolved addresses of a channel's hostnames. Literal addresses can be left as `None`.
@@ -82,7 +82,7 @@ pub enum ChannelKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UdpChannel {
     /// The parsed channel URI.
-    pub uri: ChannelUri,
+    pub(crate) uri: ChannelUri,
     /// The kind of channel, which determines how the addresses were derived.
     pub kind: ChannelKind,
     /// The address that a sender sends data to and a receiver binds.
@@ -96,9 +96,9 @@ pub struct UdpChannel {
     /// The interface index, or 0 if no interface was selected.
     pub interface_index: u32,
     /// The `control-mode` parameter, which determines how destinations are managed.
-    pub control_mode: Option<ControlMode>,
+    pub(crate) control_mode: Option<ControlMode>,
     /// The channel tag, which identifies the endpoint.
-    pub tag: Option<i64>,
+    pub(crate) tag: Option<i64>,
     /// The multicast TTL, or 0 to use the driver's setting.
     pub ttl: u8,
     /// The canonical form. Channels with equal canonical forms can share an endpoint.
@@ -162,7 +162,7 @@ impl UdpNames {
     ///
     /// # Errors
     /// Returns [`UriError::Unresolved`] if `resolved` lacks the endpoint or control address.
-    pub fn is_ipv6(&self, resolved: &Resolved) -> Result<bool, UriError> {
+    pub(crate) fn is_ipv6(&self, resolved: &Resolved) -> Result<bool, UriError> {
         let (endpoint, control) = self.addresses(resolved)?;
         let local = control.filter(|_| !endpoint.ip().is_multicast());
         Ok(local.unwrap_or(endpoint).is_ipv6())
@@ -270,7 +270,7 @@ impl UdpNames {
 impl UdpChannel {
     /// Returns whether the endpoint is a multicast group.
     #[must_use]
-    pub fn is_multicast(&self) -> bool {
+    pub(crate) fn is_multicast(&self) -> bool {
         self.kind == ChannelKind::Multicast
     }
 
@@ -302,21 +302,9 @@ impl UdpChannel {
         self.kind == ChannelKind::ExplicitControl
     }
 
-    /// Returns whether a sender's port is allocated from the driver's wildcard port range.
-    #[must_use]
-    pub fn wants_sender_port(&self) -> bool {
-        self.has_explicit_control() && self.local_control.port() == 0
-    }
-
-    /// Returns whether a receiver's port is allocated from the driver's wildcard port range.
-    #[must_use]
-    pub const fn wants_receiver_port(&self) -> bool {
-        self.remote_data.port() == 0
-    }
-
     /// Returns whether both the local and remote addresses are wildcards, as in a tag-only channel.
     #[must_use]
-    pub fn is_wildcard(&self) -> bool {
+    pub(crate) fn is_wildcard(&self) -> bool {
         let is_open = |address: &SocketAddr| address.ip().is_unspecified() && address.port() == 0;
         is_open(&self.remote_data) && is_open(&self.local_data)
     }

@@ -51,7 +51,7 @@ impl FlowControl {
     /// Returns [`UriError::FlowControlName`] or [`UriError::FlowControlNameMissing`] for an unknown
     /// or missing strategy, [`UriError::FlowControlOption`] for an invalid option, and
     /// [`UriError::FlowControlNumber`] for a number of more than 63 characters.
-    pub fn parse(text: &str, channel: &ChannelUri) -> Result<Self, UriError> {
+    pub(crate) fn parse(text: &str, channel: &ChannelUri) -> Result<Self, UriError> {
         let mut fields = text.split(',');
         let name = fields.next().unwrap_or_default();
         if !matches!(name, "max" | "min" | "tagged") {
@@ -98,7 +98,7 @@ impl FlowControl {
 
     /// Returns the `rrwm` option: the maximum length of a retransmission, in receiver windows.
     #[must_use]
-    pub const fn retransmit_window_multiple(self) -> Option<u32> {
+    pub(crate) const fn retransmit_window_multiple(self) -> Option<u32> {
         match self {
             Self::Max {
                 retransmit_window_multiple,

@@ -48,8 +48,7 @@ impl Media {
 /// value is kept.
 ///
 /// ```
-/// use taranis_transport::uri::ChannelUri;
-///
+/// # use taranis_transport::uri::ChannelUri;
 /// let channel: ChannelUri = "aeron:udp?endpoint=localhost:40123|mtu=8k".parse()?;
 /// assert_eq!(channel.get("endpoint"), Some("localhost:40123"));
 /// assert_eq!(channel.size("mtu")?, Some(8192));

@@ -53,8 +53,7 @@ pub use publication::{
     UntetheredTimeouts,
 };
 pub use rules::{
-    check_destination, check_original_publication, check_publication, check_send_destination,
-    check_subscription,
+    check_destination, check_original_publication, check_publication, check_security,
+    check_send_destination, check_subscription,
 };
-pub(crate) use rules::{check_publication_addresses, check_security, check_subscription_addresses};
 pub use subscription::{SubscriptionDefaults, SubscriptionParams};

@@ -24,7 +24,7 @@ pub enum ControlMode {
 impl ControlMode {
     /// Returns the mode with the given name, if there is one.
     #[must_use]
-    pub fn from_name(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         match name {
             "manual" => Some(Self::Manual),
             "dynamic" => Some(Self::Dynamic),
@@ -35,7 +35,7 @@ impl ControlMode {
 
     /// Returns the mode's name in a URI.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Manual => "manual",
             Self::Dynamic => "dynamic",
@@ -166,7 +166,7 @@ impl ChannelUri {
     ///
     /// # Errors
     /// Returns [`UriError::Integer`] if the value is malformed or out of range.
-    pub fn int32(&self, key: &'static str) -> Result<Option<i32>, UriError> {
+    pub(crate) fn int32(&self, key: &'static str) -> Result<Option<i32>, UriError> {
         self.integer(key, "int32_t")
     }
 
@@ -174,7 +174,7 @@ impl ChannelUri {
     ///
     /// # Errors
     /// Returns [`UriError::Integer`] if the value is malformed or out of range.
-    pub fn int64(&self, key: &'static str) -> Result<Option<i64>, UriError> {
+    pub(crate) fn int64(&self, key: &'static str) -> Result<Option<i64>, UriError> {
         self.integer(key, "int64_t")
     }
 
@@ -223,7 +223,7 @@ impl ChannelUri {
 
     /// Returns the unparsed channel tag, which is the part of `tags` before the comma.
     #[must_use]
-    pub fn channel_tag_text(&self) -> Option<&str> {
+    pub(crate) fn channel_tag_text(&self) -> Option<&str> {
         let tags = self.get(keys::TAGS)?;
         let tag = tags.split_once(',').map_or(tags, |(channel, _)| channel);
         Some(tag).filter(|tag| !tag.is_empty())
@@ -231,7 +231,7 @@ impl ChannelUri {
 
     /// Returns the unparsed entity tag, which is the part of `tags` after the comma.
     #[must_use]
-    pub fn entity_tag_text(&self) -> Option<&str> {
+    pub(crate) fn entity_tag_text(&self) -> Option<&str> {
         self.get(keys::TAGS)?
             .split_once(',')
             .map(|(_, entity)| entity)

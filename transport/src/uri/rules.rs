@@ -15,19 +15,12 @@ const NOT_FOR_DESTINATIONS: [&str; 6] = [
     keys::RESPONSE_CORRELATION_ID,
 ];
 
-/// Checks that a channel is valid for a publication.
+/// Checks that a channel's addresses are valid for a publication.
 ///
 /// # Errors
-/// Returns [`UriError::Refused`] for `ats=true`, for port 0 in the endpoint of a single-destination
-/// channel, for `control` without `endpoint` or `control-mode`, and for dynamic control mode
-/// without `control`.
+/// Returns [`UriError::Refused`] for port 0 in the endpoint of a single-destination channel, for
+/// `control` without `endpoint` or `control-mode`, and for dynamic control mode without `control`.
 pub fn check_publication(channel: &UdpChannel) -> Result<(), UriError> {
-    check_security(&channel.uri)?;
-    check_publication_addresses(channel)
-}
-
-/// Like [`check_publication`], for a driver that checks `ats` against its own settings.
-pub(crate) fn check_publication_addresses(channel: &UdpChannel) -> Result<(), UriError> {
     if channel.has_explicit_endpoint()
         && !channel.is_multi_destination()
         && channel.remote_data.port() == 0
@@ -69,17 +62,11 @@ pub fn check_original_publication(channel: &UdpChannel) -> Result<(), UriError> 
     Ok(())
 }
 
-/// Checks that a channel is valid for a subscription.
+/// Checks that a channel's addresses are valid for a subscription.
 ///
 /// # Errors
-/// Returns [`UriError::Refused`] for `ats=true`, or if `control` has port 0.
+/// Returns [`UriError::Refused`] if `control` has port 0.
 pub fn check_subscription(channel: &UdpChannel) -> Result<(), UriError> {
-    check_security(&channel.uri)?;
-    check_subscription_addresses(channel)
-}
-
-/// Like [`check_subscription`], for a driver that checks `ats` against its own settings.
-pub(crate) fn check_subscription_addresses(channel: &UdpChannel) -> Result<(), UriError> {
     if channel.has_explicit_control() && channel.local_control.port() == 0 {
         return refuse("control has port=0 for subscription", &channel.uri);
     }
@@ -130,7 +117,7 @@ pub fn check_send_destination(uri: &ChannelUri) -> Result<(), UriError> {
 }
 
 /// Refuses `ats=true`, as a driver without encryption does.
-pub(crate) fn check_security(uri: &ChannelUri) -> Result<(), UriError> {
+pub fn check_security(uri: &ChannelUri) -> Result<(), UriError> {
     if uri.bool(keys::ATS)? == Some(true) {
         return refuse("ATS is not enabled and thus ats=true not allowed", uri);
     }

@@ -13,19 +13,19 @@ use super::{
 )]
 pub struct SubscriptionDefaults {
     /// Whether lost data is retransmitted (`AERON_RELIABLE_STREAM`).
-    pub is_reliable: bool,
+    pub(crate) is_reliable: bool,
     /// Whether log buffer files are sparse (`AERON_TERM_BUFFER_SPARSE_FILE`).
-    pub is_sparse: bool,
+    pub(crate) is_sparse: bool,
     /// Whether subscriptions are tethered (`AERON_TETHER_SUBSCRIPTIONS`).
-    pub is_tether: bool,
+    pub(crate) is_tether: bool,
     /// Whether subscriptions rejoin a stream (`AERON_REJOIN_STREAM`).
-    pub is_rejoin: bool,
+    pub(crate) is_rejoin: bool,
     /// Whether receivers use group semantics (`AERON_RECEIVER_GROUP_CONSIDERATION`).
-    pub group: Inferable,
+    pub(crate) group: Inferable,
     /// The initial receiver window in bytes (`AERON_RCV_INITIAL_WINDOW_LENGTH`).
-    pub initial_window_length: i32,
+    pub(crate) initial_window_length: i32,
     /// The timeouts for untethered subscriptions (`AERON_UNTETHERED_*`).
-    pub untethered: UntetheredTimeouts,
+    pub(crate) untethered: UntetheredTimeouts,
 }
 
 impl Default for SubscriptionDefaults {
@@ -66,7 +66,7 @@ pub struct SubscriptionParams {
     /// The initial receiver window in bytes.
     pub initial_window_length: i32,
     /// The timeouts that apply if the subscription is untethered.
-    pub untethered: UntetheredTimeouts,
+    pub(crate) untethered: UntetheredTimeouts,
 }
 
 impl SubscriptionParams {

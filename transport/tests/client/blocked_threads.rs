@@ -3,7 +3,7 @@
 
 use std::hint::black_box;
 
-use taranis_runtime::mem::counters::OwnedCounter;
+use taranis_runtime::mem::counters::AtomicCounter;
 use taranis_transport::{
     client::{
         Aeron, ClientConductor, ExclusivePublication, Handlers, Image, ImageHandlers, Refused,
@@ -57,14 +57,14 @@ impl Stream {
 
     /// Frees a counter, and gives its id to a counter with these ids as Aeron's driver would, whether or
     /// not a client holds it.
-    fn reuse(&mut self, id: i32, registration_id: i64, reference_id: i64) -> OwnedCounter {
+    fn reuse(&mut self, id: i32, registration_id: i64, reference_id: i64) -> AtomicCounter {
         let counters = &mut self.driver.counters;
         counters.free(0, id).unwrap();
         let kind = type_id::SUBSCRIBER_POSITION;
         while counters.allocate(0, kind, &[], "next").unwrap() != id {}
         counters.set_registration_id(id, registration_id).unwrap();
         counters.set_reference_id(id, reference_id).unwrap();
-        counters.owned(id).unwrap()
+        counters.atomic(id).unwrap()
     }
 }
 
@@ -179,7 +179,7 @@ fn a_poll_delivers_nothing_more_once_the_driver_has_stopped_waiting_for_it() {
 fn an_untethered_image_does_not_undo_the_position_at_which_it_is_to_rejoin() {
     let (stream, mut image) = Stream::half_read();
     let id = image.info().subscriber_position_id();
-    let counter = stream.driver.counters.owned(id).unwrap();
+    let counter = stream.driver.counters.atomic(id).unwrap();
     image.poll(1, |_| counter.set(100 * FRAME));
     assert!(image.is_closed());
     assert_eq!((image.position(), counter.get()), (3 * FRAME, 100 * FRAME));

@@ -53,7 +53,7 @@ fn a_closed_image_keeps_its_last_values_and_stores_no_position() {
     let mut subscription = driver.complete(&mut conductor, pending).unwrap();
     let id = subscription.registration_id();
     let position_id = driver.announce_image(id, 500);
-    let position = driver.counters.owned(position_id).unwrap();
+    let position = driver.counters.atomic(position_id).unwrap();
     position.set(96);
     driver.turn(&mut conductor);
     let image = subscription.images()[0].info().clone();

@@ -123,7 +123,7 @@ impl ScriptedDriver {
                 .unwrap();
             counters.set_registration_id(counter, id.into()).unwrap();
         }
-        counters.owned(43).unwrap().set(65_536);
+        counters.atomic(43).unwrap().set(65_536);
         cnc.ready(EPOCH_MS);
         Self {
             names,
@@ -464,7 +464,7 @@ impl ScriptedDriver {
         let path = self.make_log(id, stream_id, kind);
         let limit = self.counter(type_id::PUBLISHER_LIMIT, id);
         self.counters
-            .owned(limit)
+            .atomic(limit)
             .unwrap()
             .set(i64::from(TERM_LENGTH) * 2);
         self.publications.insert(

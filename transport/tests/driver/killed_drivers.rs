@@ -16,6 +16,7 @@ use std::{
 use taranis_runtime::{
     agent::WorkStatus,
     clock::Now,
+    io::OsDisk,
     mem::{
         RegionMapper,
         dir_lock::{DirectoryLock, Owner},
@@ -53,7 +54,9 @@ fn drives_until_killed() {
     let lock = DirectoryLock::acquire(dir, me).unwrap();
     let takeover = Takeover::new(dir, &settings, now).locked(lock.previous());
     until("the directory is free", || {
-        takeover.poll(Now::read()).unwrap()
+        takeover
+            .poll(&RegionMapper::of_files(), &mut OsDisk, Now::read())
+            .unwrap()
     });
     let _runners = harness::run(settings, dir);
     println!("\nREADY");

@@ -4,9 +4,9 @@ use std::{collections::VecDeque, net::SocketAddr};
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     invoker::Invoker,
-    io::{BlockingOp, Interest, Outcome, Socket, SocketOptions},
+    io::{BlockingOp, Completions as _, Interest, Outcome, Socket, SocketOptions, UdpOps as _},
     sim::ProcessId,
 };
 
@@ -50,12 +50,12 @@ impl Agent for Rogue {
         let local = SocketAddr::from(([10, 0, 0, 99], 0));
         let options = SocketOptions::UNICAST;
         let blocking_op = BlockingOp::Bind { local, options };
-        cycle.blocking_ops.ask(blocking_op).map_err(Fault::stop)?;
+        cycle.blocking_ops().ask(blocking_op).map_err(Fault::stop)?;
         Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        for completion in cycle.mail.take_completions() {
+        for completion in cycle.mail.drain() {
             if let Outcome::Socket(token) = completion.outcome {
                 let adopted = cycle.net.adopt(token, Interest::SendOnly);
                 self.socket = Some(adopted.map_err(Fault::stop)?);

@@ -12,10 +12,6 @@ fn exercise(bytes: &[u8]) -> bool {
     let mut out = vec![0; bytes.len() + 64];
     let written = match frame {
         Frame::Data(data) => {
-            let _ = data
-                .frames()
-                .map(|(at, _, payload)| at + payload.len())
-                .max();
             let _ = data.stream_state();
             return data.walk(TERM_LENGTH).is_ok();
         }

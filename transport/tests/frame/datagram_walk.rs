@@ -90,7 +90,6 @@ fn only_a_heartbeat_ends_a_stream() {
         });
         let datagram = DataDatagram::decode(&bytes).unwrap();
         assert_eq!(datagram.stream_state(), Some(state));
-        assert_eq!(datagram.frames().count(), 0);
     }
     let mut data = datagram(64, &[(100, false)]);
     data[5] = 0xE0;
@@ -156,17 +155,6 @@ fn the_length_of_a_data_datagram_is_a_multiple_of_thirty_two() {
         let taken = walk(&bytes[..length]).is_ok();
         assert_eq!(taken, length == 64 || length == 128, "{length}");
     }
-}
-
-#[test]
-fn frames_that_lie_whole_in_the_datagram_are_listed() {
-    let bytes = datagram(TERM_LENGTH - 256, &[(33, false), (64, false), (128, true)]);
-    let frames: Vec<_> = DataDatagram::decode(&bytes)
-        .unwrap()
-        .frames()
-        .map(|(at, header, payload)| (at, header.frame_length, payload.len()))
-        .collect();
-    assert_eq!(frames, [(0, 33, 1), (64, 64, 32)]);
 }
 
 /// Compares `walk` with a simple reference implementation, on random datagrams near the end of a

@@ -10,6 +10,13 @@ fn patched(bytes: &[u8], at: usize, value: &[u8]) -> Vec<u8> {
     copy
 }
 
+fn error_frame(bytes: &[u8]) -> ErrorFrame<'_> {
+    match Frame::decode(bytes) {
+        Ok(Frame::Error(frame)) => frame,
+        other => panic!("{other:?}"),
+    }
+}
+
 /// The checks on the base header (03 §1.11.2 rule 1).
 #[test]
 fn any_packet_has_eight_bytes_version_zero_a_known_type_and_no_negative_length() {
@@ -65,7 +72,7 @@ fn a_setup_describes_a_stream_that_can_exist() {
     ];
     for setup in good {
         let bytes = written(40, |out| setup.encode(out).unwrap());
-        assert_eq!(Setup::decode(&bytes).unwrap(), setup);
+        assert_eq!(Frame::decode(&bytes).unwrap(), Frame::Setup(setup));
     }
     let bad = [
         Setup {
@@ -201,9 +208,8 @@ fn a_status_message_of_odd_length_is_untagged() {
     let mut bytes = written(36, |out| STATUS.encode(out).unwrap());
     bytes.extend_from_slice(&[1, 2, 3, 4]);
     bytes[0] = 40;
-    assert_eq!(
-        StatusMessage::decode(&bytes).unwrap().group_tag,
-        GroupTag::OddLength
+    assert!(
+        matches!(Frame::decode(&bytes), Ok(Frame::StatusMessage(it)) if it.group_tag == GroupTag::OddLength)
     );
     assert!(
         StatusMessage {
@@ -221,21 +227,21 @@ fn an_error_text_has_at_most_1023_bytes_and_ends_in_its_frame() {
     let long = [b'x'; 1024];
     assert!(error(&long, None).encode(&mut [0; 2048]).is_err());
     let bytes = written(1063, |out| error(&long[..1023], None).encode(out).unwrap());
-    assert_eq!(ErrorFrame::decode(&bytes).unwrap().text.len(), 1023);
+    assert_eq!(error_frame(&bytes).text.len(), 1023);
 
     let bytes = written(64, |out| error(b"reason", None).encode(out).unwrap());
     for length in [-1_i32, 7, 1024] {
         assert!(
-            ErrorFrame::decode(&patched(&bytes, 36, &length.to_le_bytes())).is_err(),
+            Frame::decode(&patched(&bytes, 36, &length.to_le_bytes())).is_err(),
             "{length}"
         );
     }
     let shorter_frame = patched(&bytes, 0, &45_i32.to_le_bytes());
     assert_eq!(
-        ErrorFrame::decode(&shorter_frame).unwrap_err().rule(),
+        Frame::decode(&shorter_frame).unwrap_err().rule(),
         "an error text must end inside its frame"
     );
-    let inside = ErrorFrame::decode(&bytes).unwrap();
+    let inside = error_frame(&bytes);
     assert_eq!((inside.text, inside.group_tag), (&b"reason"[..], None));
 }
 

@@ -2,7 +2,7 @@
 //! stale data.
 
 use proptest::prelude::*;
-use taranis_transport::log::{Appender, Kind, LogBuffer, Refused};
+use taranis_transport::log::{Appender, Kind, LogBuffer, Places as _, Refused};
 
 use crate::harness::{MAX_PAYLOAD, TERM, cases, drain, frame_bytes, frame_word, log_at, reader_at};
 

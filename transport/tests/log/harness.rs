@@ -3,7 +3,7 @@
 use proptest::test_runner::Config as ProptestConfig;
 use taranis_runtime::mem::{Region, Word64};
 use taranis_transport::log::{
-    Constants, Kind, Latch, LogBuffer, Reader, Refused, layout::log_length, testing,
+    Constants, Kind, Latch, LogBuffer, Places as _, Reader, Refused, layout::log_length, testing,
 };
 
 pub(crate) const TERM_LENGTH: i32 = 64 * 1024;

@@ -6,7 +6,7 @@ use taranis_runtime::mem::Region;
 use taranis_transport::log::{
     Action, Available, Constants, Gap, Kind, LogBuffer, LogError, Reader,
     layout::{LOG_LENGTH_MIN, METADATA_LENGTH, log_length},
-    testing,
+    span_of, testing,
 };
 
 use crate::harness::{TERM, TERM_LENGTH, cases, constants, log, reader_at};
@@ -182,7 +182,7 @@ fn use_everything(log: &mut LogBuffer, position: i64, other: i64) {
     reader.controlled_poll(50, |_| Action::Commit);
     reader.bounded_poll(other, 50, |fragment| bytes += fragment.payload.len());
     if let Some(block) = reader.block(other, usize::MAX) {
-        bytes += block.bytes().len() + block.span().len();
+        bytes += block.bytes().len() + span_of(&block).len();
         assert!(block.next_position() >= block.position());
     }
     reader.block_poll(usize::MAX, |block| bytes += block.bytes().len());

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use taranis_transport::log::{
-    Action, Fragment, Kind, LogBuffer, Reader, Shape,
+    Action, Fragment, Kind, LogBuffer, Places as _, Reader, Shape,
     frame::{HEADER_LENGTH, aligned},
 };
 

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use taranis_transport::log::{Action, Appender, Available, Kind, Latch, LogBuffer};
+use taranis_transport::log::{Action, Appender, Available, Kind, Latch, LogBuffer, span_of};
 
 use crate::harness::{TERM, counter, drain, log, reader_at};
 
@@ -171,7 +171,7 @@ fn a_block_is_whole_frames_or_one_padding() {
     let length = reader.block_poll(191, |block| {
         assert_eq!((block.position(), block.next_position()), (0, 128));
         assert_eq!(block.bytes().len(), 128);
-        assert_eq!(block.span().len(), 128);
+        assert_eq!(span_of(block).len(), 128);
         assert_eq!(block.bytes()[32], b'0');
         assert!(!block.is_padding());
     });
@@ -212,7 +212,7 @@ fn blocks_are_peeked_ahead_of_the_position() {
     let mut spans = Vec::new();
     let mut at = reader.position();
     while let Some(block) = reader.block(at, 1024) {
-        spans.push(block.span());
+        spans.push(span_of(&block));
         at = block.next_position();
     }
     assert_eq!(at, TERM + 2048);

@@ -3,7 +3,8 @@
 use std::mem::forget;
 
 use taranis_transport::log::{
-    ConcurrentAppender, Kind, LogBuffer, LogError, Refused, Unblocker, layout::METADATA_LENGTH,
+    ConcurrentAppender, Kind, LogBuffer, LogError, Places as _, Refused, Unblocker,
+    layout::METADATA_LENGTH,
 };
 
 use crate::harness::{TERM, TERM_LENGTH, drain, frame_bytes, frame_word, log, log_at, reader_at};

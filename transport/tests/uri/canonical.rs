@@ -181,29 +181,6 @@ fn channels_with_a_wildcard_address_get_distinct_canonical_forms() {
 }
 
 #[test]
-fn only_a_wildcard_endpoint_or_control_address_needs_a_port() {
-    assert!(
-        channel("endpoint=localhost:0")
-            .unwrap()
-            .wants_receiver_port()
-    );
-    assert!(
-        !channel("endpoint=localhost:0").unwrap().wants_sender_port(),
-        "no explicit control"
-    );
-    assert!(
-        channel("control=localhost:0|control-mode=dynamic")
-            .unwrap()
-            .wants_sender_port()
-    );
-    assert!(
-        !channel("control=localhost:9|control-mode=dynamic")
-            .unwrap()
-            .wants_sender_port()
-    );
-}
-
-#[test]
 fn a_udp_channel_needs_an_endpoint_a_control_address_tags_or_a_control_mode() {
     for (params, text) in [
         (

@@ -3,7 +3,7 @@
 use crate::canonical::channel;
 use taranis_transport::uri::{
     ChannelUri, UriError, check_destination, check_original_publication, check_publication,
-    check_send_destination, check_subscription,
+    check_security, check_send_destination, check_subscription,
 };
 
 fn assert_refused(result: Result<(), UriError>, text: &str, code: i32) {
@@ -42,7 +42,7 @@ fn a_publication_channel_needs_a_valid_destination() {
         11,
     );
     assert_refused(
-        check("endpoint=a:1|ats=true"),
+        check_security(&ChannelUri::parse("aeron:udp?endpoint=a:1|ats=true").unwrap()),
         "ATS is not enabled and thus ats=true not allowed: channel=",
         11,
     );

@@ -6,7 +6,7 @@ use std::{
 };
 
 use taranis_runtime::bus_error::ReadMapping;
-use taranis_transport::log::{Fragment, Header, frame::aligned};
+use taranis_transport::log::{Fragment, Header, Places as _, frame::aligned};
 
 use crate::{
     catalog::{Recording, walk::PAGE_LENGTH},

@@ -7,7 +7,7 @@ use std::{
 };
 
 use taranis_runtime::{
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{Completion, Durability, IoFailure, Opening},
     mem::Span,
 };
@@ -104,7 +104,7 @@ impl Patch {
                 Ok(()) => ready!(it.file.write(&it.span, it.at, Durability::OnDisk, cycle)),
                 failed => failed,
             };
-            it.file.close(cycle.files);
+            it.file.close(cycle.files());
             self.writes.pop();
             written?;
         }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use taranis_runtime::{
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{BlockingOp, Completion, Durability, IoFailure, Opening},
     mem::Span,
 };
@@ -111,7 +111,7 @@ impl Saving {
                     return Poll::Ready(Err(failure));
                 }
             };
-            self.target.close(cycle.files);
+            self.target.close(cycle.files());
             self.stage = result.map_or_else(Stage::Discarding, |()| next);
         }
     }
@@ -136,7 +136,7 @@ impl Saving {
                 let at = (position - segment.base).unsigned_abs();
                 let read = ready!(file.read(span.clone(), at, cycle));
                 let is_open = file.is_open();
-                file.close(cycle.files);
+                file.close(cycle.files());
                 *source = None;
                 match read {
                     Ok(0) => {}

@@ -1,11 +1,11 @@
 //! Reattaches detached segments to the start of a recording (07 §5.5).
 
 use taranis_runtime::{
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{BlockingOp, Completion, File, FileAccess, FileOps, Outcome, Ticket},
     mem::Region,
 };
-use taranis_transport::log::frame::FRAME_ALIGNMENT;
+use taranis_transport::log::{Places as _, frame::FRAME_ALIGNMENT};
 
 use crate::{
     catalog::Recording,
@@ -180,7 +180,7 @@ impl Attachment {
             State::List => {
                 let path = services.context.dir.clone();
                 self.ticket = cycle
-                    .blocking_ops
+                    .blocking_ops()
                     .ask(BlockingOp::ReadDirectory { path })
                     .ok();
             }
@@ -196,14 +196,14 @@ impl Attachment {
                     base: self.base,
                 };
                 let blocking_op = name.open_in(&services.context.dir, FileAccess::Buffered);
-                self.ticket = cycle.blocking_ops.ask(blocking_op).ok();
+                self.ticket = cycle.blocking_ops().ask(blocking_op).ok();
             }
             State::Read(file) => {
                 let span = self.buffer.span(0, PIECE);
                 let span = span.expect("the buffer has a piece's length");
-                self.ticket = cycle.files.read(*file, span, self.offset as u64).ok();
+                self.ticket = cycle.files().read(*file, span, self.offset as u64).ok();
             }
-            &State::Piece(file) => return self.examine_chunk(services, file, cycle.files),
+            &State::Piece(file) => return self.examine_chunk(services, file, cycle.files()),
             State::Failed(words) => {
                 let refusal = Refusal::generic(words);
                 services.sessions.refuse(self.client_request, &refusal);

@@ -10,7 +10,7 @@ use std::{
 };
 
 use taranis_runtime::{
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{BlockingOp, Completion, Entry, File, FileAccess, Opening, Outcome, Ticket},
 };
 
@@ -208,21 +208,21 @@ impl Migration {
     ) -> Result<(), Refusal> {
         let (directory, access) = (&services.context.dir, FileAccess::Buffered);
         let submitted = match &self.steps[0] {
-            Step::List => cycle.blocking_ops.ask(BlockingOp::ReadDirectory {
+            Step::List => cycle.blocking_ops().ask(BlockingOp::ReadDirectory {
                 path: directory.clone(),
             }),
-            Step::Open(path) => cycle.blocking_ops.ask(BlockingOp::OpenFile {
+            Step::Open(path) => cycle.blocking_ops().ask(BlockingOp::OpenFile {
                 path: path.clone(),
                 access,
                 opening: Opening::Existing,
             }),
-            Step::Sync(file) => cycle.files.sync(*file),
-            Step::Note => cycle.blocking_ops.ask(BlockingOp::OpenFile {
+            Step::Sync(file) => cycle.files().sync(*file),
+            Step::Note => cycle.blocking_ops().ask(BlockingOp::OpenFile {
                 path: self.what.note_in(directory),
                 access,
                 opening: Opening::New { len: 0 },
             }),
-            Step::Do(blocking_op) => cycle.blocking_ops.ask(blocking_op.clone()),
+            Step::Do(blocking_op) => cycle.blocking_ops().ask(blocking_op.clone()),
             Step::Enter => {
                 let what = self.what;
                 self.known = services
@@ -248,12 +248,12 @@ impl Migration {
             .pop_front()
             .expect("every outcome belongs to a step");
         if let Step::Sync(file) = step {
-            cycle.files.release(file);
+            cycle.files().release(file);
         }
         match (step, outcome) {
             (Step::List, Outcome::Entries(entries)) => self.plan_steps(&entries, services)?,
             (Step::Open(_), Outcome::File(token)) => {
-                let file = cycle.files.adopt(token).map_err(Refusal::generic)?;
+                let file = cycle.files().adopt(token).map_err(Refusal::generic)?;
                 self.steps.push_front(Step::Sync(file));
             }
             (Step::Note, Outcome::File(_)) => {

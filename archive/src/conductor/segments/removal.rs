@@ -18,7 +18,7 @@ use std::{
 };
 
 use taranis_runtime::{
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{BlockingOp, BlockingOps, Completion, Durability, Entry, Outcome, Ticket},
 };
 use taranis_transport::client::Image;
@@ -432,7 +432,7 @@ impl Removals {
             let damage = removal.turn_trim(cycle);
             self.damage
                 .extend(damage.map(|at| (removal.recording_id, at)));
-            match removal.turn(may_begin, services.store.catalog(), cycle.blocking_ops) {
+            match removal.turn(may_begin, services.store.catalog(), cycle.blocking_ops()) {
                 RemovalStatus::Worked(done) => work += done,
                 RemovalStatus::Counted => {
                     if let RemovalWaiter::Cut(client_request)
@@ -455,7 +455,7 @@ impl Removals {
             }
             at += 1;
         }
-        self.delete_next(cycle.blocking_ops);
+        self.delete_next(cycle.blocking_ops());
         work
     }
 

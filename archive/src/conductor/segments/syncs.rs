@@ -4,7 +4,7 @@
 use std::{collections::VecDeque, io::ErrorKind, path::PathBuf};
 
 use taranis_runtime::{
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{BlockingOp, Completion, File, FileAccess, FileOps, IoFailure, Opening, Outcome, Ticket},
 };
 
@@ -159,14 +159,14 @@ impl Syncs {
             }
             (Step::SyncDirectory, Some(_)) => {
                 let catalog = services.context.dir.join(FILE_NAME);
-                cycle.blocking_ops.ask(BlockingOp::sync_name(catalog))
+                cycle.blocking_ops().ask(BlockingOp::sync_name(catalog))
             }
-            (Step::Open, Some(path)) => cycle.blocking_ops.ask(BlockingOp::OpenFile {
+            (Step::Open, Some(path)) => cycle.blocking_ops().ask(BlockingOp::OpenFile {
                 path: path.clone(),
                 access: FileAccess::Buffered,
                 opening: Opening::Existing,
             }),
-            (Step::Sync(file), Some(_)) => cycle.files.sync(file),
+            (Step::Sync(file), Some(_)) => cycle.files().sync(file),
         };
         job.ticket = submitted.ok();
         usize::from(job.ticket.is_some())

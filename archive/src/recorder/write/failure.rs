@@ -12,13 +12,13 @@ pub(crate) const OPENING: &str = "opening a segment";
 #[error("recording {recording_id}: {doing} at position {position} failed: {failure}")]
 pub struct WriteFailed {
     /// The recording id.
-    pub recording_id: i64,
+    pub(crate) recording_id: i64,
     /// The operation that failed.
-    pub doing: &'static str,
+    pub(crate) doing: &'static str,
     /// The stream position at which the operation failed. For a sync, it is the end of the segment.
-    pub position: i64,
+    pub(crate) position: i64,
     /// The I/O error.
-    pub failure: IoFailure,
+    pub(crate) failure: IoFailure,
 }
 
 impl WriteFailed {

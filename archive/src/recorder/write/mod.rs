@@ -28,14 +28,14 @@ use super::{
 };
 use crate::{
     catalog::Recording,
-    context::WriteMode,
+    context::{WriteMode, file_access},
     io_failure::failure_of,
     segment::{Geometry, SegmentName},
 };
 
 /// The maximum number of bytes that are taken per duty cycle for direct or checksummed writes that this
 /// thread makes. A larger direct write would keep it in the kernel for too long.
-pub const BYTES_PER_TURN: usize = 128 * 1024;
+pub(crate) const BYTES_PER_TURN: usize = 128 * 1024;
 
 /// The longest piece that is added to a batch. It stays in the processor's cache from its copy to its
 /// last checksum. The longest frame fits.
@@ -44,10 +44,6 @@ const BATCH_PIECE_MAX: usize = 64 * 1024;
 /// The maximum number of a recording's last segment files that can lose data in a power failure, at
 /// any sync level. They are the open segment and the full ones that are not yet synced.
 pub const UNSYNCED_SEGMENTS: usize = 16;
-
-/// The number of duty cycles without data that count as a pause in the stream, in which all full
-/// segments are synced. It is large enough that a briefly descheduled publisher does not cause one.
-const TURNS_OF_A_PAUSE: u32 = 64;
 
 /// Writes the frames of one recording to its segment files.
 ///
@@ -84,8 +80,6 @@ pub struct Writer {
     unsynced_max: usize,
     /// The position up to which frames have been taken from the image.
     taken: i64,
-    /// The value of `taken` in the last duty cycle, and the number of idle cycles at that position.
-    paused: (i64, u32),
     is_paused: bool,
     recorded: i64,
     /// The end of the last full segment that was synced, or 0.
@@ -142,7 +136,7 @@ impl Writer {
             segment: SegmentOpener::new(
                 recording.segment_of(position),
                 recording.geometry,
-                settings.mode.access(),
+                file_access(settings.mode),
                 settings.durability,
                 opening,
             ),
@@ -150,7 +144,6 @@ impl Writer {
             write_back: WriteBack::default(),
             unsynced_max: UNSYNCED_SEGMENTS,
             taken: position,
-            paused: (position, 0),
             is_paused: false,
             recorded: position,
             synced: 0,
@@ -173,7 +166,7 @@ impl Writer {
     /// Lowers the limit on unsynced segment files from [`UNSYNCED_SEGMENTS`] to `count`. With 1, a
     /// full segment is synced before anything is written to the next.
     #[must_use]
-    pub fn with_unsynced_segments(mut self, count: usize) -> Self {
+    pub(crate) fn with_unsynced_segments(mut self, count: usize) -> Self {
         self.unsynced_max = count.clamp(1, UNSYNCED_SEGMENTS);
         self
     }
@@ -188,18 +181,9 @@ impl Writer {
         self.segment.prefer_direct();
     }
 
-    /// Starts a duty cycle, and resets the number of bytes that may be taken in it.
-    pub fn begin_turn(&mut self) {
-        self.paused = match self.paused {
-            (at, turns) if at == self.taken && self.is_waiting() => (at, turns.saturating_add(1)),
-            _ => (self.taken, 0),
-        };
-        self.begin_turn_with(self.paused.1 >= TURNS_OF_A_PAUSE);
-    }
-
-    /// Like [`Self::begin_turn`], for a caller that skips idle duty cycles and therefore detects a
-    /// pause in the stream itself.
-    pub(super) fn begin_turn_with(&mut self, is_paused: bool) {
+    /// Starts a duty cycle, and resets the number of bytes that may be taken in it. In a pause of
+    /// the stream, all full segments are synced.
+    pub fn begin_turn(&mut self, is_paused: bool) {
         self.is_paused = is_paused;
         self.bytes_left = self.bytes_per_turn();
     }

@@ -5,7 +5,10 @@ use std::{env, fs, path::Path, process::Command, time::Duration};
 use taranis_cluster::operator::Member;
 use taranis_runtime::{
     clock::cpu_ns_of,
-    mem::{RegionMapper, counters::CountersReader},
+    mem::{
+        RegionMapper,
+        counters::{CountersAccess as _, CountersReader},
+    },
     signals::end_with_this_thread,
     testing::peer::{Peer, PeerError},
 };

@@ -3,8 +3,8 @@
 use std::{mem, path::PathBuf};
 
 use taranis_runtime::{
-    cycle::Cycle,
-    io::{BlockingOp, File, FileAccess, FileToken, Opening, Outcome, Ticket},
+    cycle::{Cycle, CycleIo as _},
+    io::{BlockingOp, Completions as _, File, FileAccess, FileToken, Opening, Outcome, Ticket},
     mem::{Region, Span},
 };
 
@@ -62,7 +62,7 @@ impl NewestSnapshot {
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        if let Ok(ticket) = cycle.blocking_ops.ask(open) {
+        if let Ok(ticket) = cycle.blocking_ops().ask(open) {
             (self.step, self.read_at) = (Step::Opening(ticket), Some((count, now_ns)));
         }
     }
@@ -85,7 +85,7 @@ impl NewestSnapshot {
                     bytes.truncate(length);
                     self.found = newest_in(&bytes);
                 }
-                Step::Closing(cycle.files.release(file))
+                Step::Closing(cycle.files().release(file))
             }
             _ => Step::Idle,
         };
@@ -96,10 +96,10 @@ fn read(cycle: &mut Cycle<'_>, token: FileToken) -> Option<Step> {
     let length = Some(token.len()).filter(|length| (1..=LENGTH_MAX).contains(length))?;
     let length = usize::try_from(length).ok()?.next_multiple_of(4_096);
     let span = Region::heap(length).span(0, length).ok()?;
-    let file = cycle.files.adopt(token).ok()?;
-    Some(match cycle.files.read(file, span.clone(), 0) {
+    let file = cycle.files().adopt(token).ok()?;
+    Some(match cycle.files().read(file, span.clone(), 0) {
         Ok(ticket) => Step::Reading(ticket, file, span),
-        Err(_) => Step::Closing(cycle.files.release(file)),
+        Err(_) => Step::Closing(cycle.files().release(file)),
     })
 }
 

@@ -2,7 +2,7 @@
 
 use taranis_runtime::{clock::Now, sbe::Message as _};
 use taranis_transport::client::{
-    Aeron, ClientError, ExclusivePublication, ImageInfo, RetriedRequest,
+    Aeron, ClientError, ExclusivePublication, ImageInfo, RetriedRequest, origin_of,
 };
 
 use super::{
@@ -60,7 +60,7 @@ impl Session {
             token: query.token,
             challenge,
             login,
-            reply_channel: image.origin().pin(reply_channel),
+            reply_channel: origin_of(image).pin(reply_channel),
             request: RetriedRequest::unsent(),
             replies: None,
             heard_ns: now_ns,

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use taranis_archive::checksum::Checksum;
-use taranis_transport::log::{Shape, frame::HEADER_LENGTH};
+use taranis_transport::log::{Places as _, Shape, frame::HEADER_LENGTH};
 
 /// The length of a frame header, which is also the alignment of frames.
 pub(super) const UNIT: usize = HEADER_LENGTH as usize;

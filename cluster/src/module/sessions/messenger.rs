@@ -2,7 +2,7 @@
 
 use taranis_runtime::sbe::Message;
 use taranis_transport::{
-    client::{Aeron, ImageInfo},
+    client::{Aeron, ImageInfo, origin_of},
     uri::{ChannelUri, UriError},
 };
 
@@ -75,12 +75,12 @@ impl Messenger {
         self.member_streams.check(&refined, stream_id)?;
         let channel = queries::keep_alias(request.response_channel, refined)?;
         let Some(version) = declared_version(request.response_channel) else {
-            return Ok(image.origin().pin(channel));
+            return Ok(origin_of(image).pin(channel));
         };
         // The services learn the version of the client's types from the session's channel.
         let mut channel = ChannelUri::parse(&channel)?;
         channel.put(VERSION_PARAMETER, &version.to_string())?;
-        Ok(image.origin().pin(channel.to_string()))
+        Ok(origin_of(image).pin(channel.to_string()))
     }
 
     pub(super) const fn aeron(&self) -> &Aeron {

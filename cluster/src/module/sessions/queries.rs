@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use taranis_transport::{
-    client::ImageInfo,
+    client::{ImageInfo, origin_of},
     log::{Action, Origin},
     uri::{ChannelUri, UriError, keys},
 };
@@ -121,7 +121,7 @@ impl Intake {
             }
             None if !is_leader && self.early.len() < EARLY_MAX => {
                 let batch = self.batch(head, time, fill);
-                self.early.push_back((batch, image.origin().clone()));
+                self.early.push_back((batch, origin_of(image).clone()));
             }
             Some(_) | None => {}
         }

@@ -1,7 +1,7 @@
 //! The state of one client session.
 
 use taranis_transport::{
-    client::{Aeron, ImageInfo},
+    client::{Aeron, ImageInfo, origin_of},
     log::Header,
 };
 
@@ -87,7 +87,7 @@ impl ClusterSession {
         if is_leader {
             return self.ingress_image == sender;
         }
-        if self.query_image != sender && image.origin().may_act_for(&self.response.channel) {
+        if self.query_image != sender && origin_of(image).may_act_for(&self.response.channel) {
             self.query_image = sender;
         }
         self.query_image == sender

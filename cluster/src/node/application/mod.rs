@@ -7,7 +7,7 @@ use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     idle::IdleStrategy,
-    layout::{Layout, ThreadSpec},
+    layout::{Assign as _, Layout, ThreadSpec},
     pin::{self, Core},
     scheduler::Probe,
 };

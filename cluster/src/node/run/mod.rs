@@ -15,7 +15,7 @@ use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, FaultClass},
     clock::Now,
     cycle::Rng,
-    halt::{Cause, Halt, HaltReason, cause_of, has_cause},
+    halt::{Cause, Halt, HaltReason, HaltSetup as _, cause_of, has_cause},
     heartbeat::Heartbeats,
     invoker::{BackendMaker, FaultHandler, Invoker},
     io::{Asking, Backends, BlockingOpCounter},

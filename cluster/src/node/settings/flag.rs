@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use taranis_runtime::config::{ConfigError, Settings, nearest};
+use taranis_runtime::config::{ConfigError, Settings, nearest, refused_value};
 
 use super::sections;
 
@@ -79,7 +79,7 @@ pub(crate) fn take<S: Settings>(
         Ok(()) => Ok(key),
         Err(allowed) => {
             let (given, place) = ((key, flag.value.as_str()), flag.spelling.clone());
-            Err(ConfigError::refused(settings, given, place, allowed))
+            Err(refused_value(settings, given, place, allowed))
         }
     }
 }

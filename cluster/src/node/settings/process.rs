@@ -7,7 +7,7 @@ use taranis_runtime::{
     config::{Bytes, ConfigError, Setting},
     idle::IdleStrategy,
     io::BackendChoice,
-    layout::{Layout, Placement, ThreadSpec},
+    layout::{Assign as _, Layout, Placement, ThreadSpec},
     pin::{self, Core},
     settings,
 };

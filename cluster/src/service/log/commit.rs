@@ -35,7 +35,10 @@ impl CommitPosition {
 
 #[cfg(test)]
 mod tests {
-    use taranis_runtime::mem::{Region, counters::CountersManager};
+    use taranis_runtime::mem::{
+        Region,
+        counters::{CountersAccess as _, CountersManager},
+    };
 
     use super::*;
 

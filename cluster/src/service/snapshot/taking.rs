@@ -3,7 +3,10 @@
 
 use std::iter;
 
-use taranis_runtime::{cycle::Cycle, sbe::Message as _};
+use taranis_runtime::{
+    cycle::{Cycle, CycleIo as _},
+    sbe::Message as _,
+};
 
 use super::{Pieces, Snapshot, SnapshotWriter, pace::Pace};
 use crate::{
@@ -160,7 +163,7 @@ impl Snapshots {
         }
         // The iterator may own an old copy of the whole state.
         let pieces = self.taking.take().map(|it| it.pieces);
-        cycle.blocking_ops.free_in_background(Box::new(pieces));
+        cycle.blocking_ops().free_in_background(Box::new(pieces));
         Ok(1)
     }
 

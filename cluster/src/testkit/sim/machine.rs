@@ -5,7 +5,7 @@ use std::{convert::identity, path::Path};
 
 use taranis_runtime::{
     agent::Agent,
-    halt::{Cause, Halt, has_cause},
+    halt::{Cause, Halt, HaltSetup as _, has_cause},
     heartbeat::{HeartbeatAgent, Heartbeats},
     invoker::Invoker,
     mem::dir_lock::{Owner, Predecessors},

@@ -6,7 +6,7 @@ use std::path::Path;
 use taranis_archive::conductor::inspector::IntegrityCounter;
 use taranis_runtime::mem::{
     RegionMapper,
-    counters::{AtomicCounter, Counter, CountersReader, ReadableCounter},
+    counters::{AtomicCounter, Counter, CountersAccess as _, CountersReader, ReadableCounter},
 };
 use taranis_transport::counters::{StreamKey, type_id};
 

@@ -104,7 +104,7 @@ impl PlainBackend {
 
     /// Sets how the backend finds out which sockets have datagrams.
     #[must_use]
-    pub fn asking(mut self, asking: Asking) -> Self {
+    pub(crate) fn asking(mut self, asking: Asking) -> Self {
         self.watch.asking = asking;
         self
     }

@@ -424,7 +424,7 @@ pub struct MemoryDisk {
     files: BTreeMap<PathBuf, Vec<u8>>,
     directories: BTreeSet<PathBuf>,
     /// The value that [`Disk::boot_id`] returns.
-    pub boot: Option<u128>,
+    pub(crate) boot: Option<u128>,
 }
 
 impl MemoryDisk {

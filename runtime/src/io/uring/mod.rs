@@ -140,7 +140,7 @@ impl RingBackend {
 
     /// Sets how the backend finds out which sockets have datagrams.
     #[must_use]
-    pub fn asking(mut self, asking: Asking) -> Self {
+    pub(crate) fn asking(mut self, asking: Asking) -> Self {
         self.asking = asking;
         self
     }

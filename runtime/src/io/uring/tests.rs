@@ -19,8 +19,8 @@ use super::{RingBackend, RingSizes, provided::PROVIDED_BUFFERS};
 use crate::{
     cycle::{Cycle, Rng},
     io::{
-        Backend, BlockingOp, Durability, FileAccess, FileToken, Interest, IoQueues, Opening,
-        Outcome, SocketOptions, SocketToken, Ticket,
+        Backend, BlockingOp, Completions as _, Durability, FileAccess, FileToken, Interest,
+        IoQueues, Opening, Outcome, SocketOptions, SocketToken, Ticket, UdpOps as _,
         blocking::perform,
         plain::{PlainBackend, bind::bind},
         socket::SocketSource,
@@ -62,7 +62,7 @@ fn turn<T>(
 ) -> (Vec<(Ticket, Outcome)>, T) {
     backend.collect();
     backend.deliver(queues);
-    let completions = queues.mail.take_completions();
+    let completions = queues.mail.drain();
     let completions = completions
         .map(|done| (done.ticket, done.outcome))
         .collect();
@@ -266,12 +266,7 @@ fn sends_segments_one_by_one_where_the_kernel_does_not(backend: &mut dyn Backend
         backend.collect();
         backend.deliver(&mut queues);
         lens.extend(queues.mail.datagrams().map(|datagram| datagram.bytes.len()));
-        ends.extend(
-            queues
-                .mail
-                .take_completions()
-                .map(|done| (done.ticket, done.outcome)),
-        );
+        ends.extend(queues.mail.drain().map(|done| (done.ticket, done.outcome)));
     }
     assert_eq!(lens, [100, 100, 50, 100, 100, 100, 5, 100, 50]);
     let sends = ends.iter().filter(|(ticket, _)| staged.contains(ticket));

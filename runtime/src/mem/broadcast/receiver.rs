@@ -22,7 +22,6 @@ pub struct Receiver {
     capacity: usize,
     /// Where the next record begins.
     next: i64,
-    lapped: u64,
     scratch: Vec<u8>,
     tail_intent: Word64,
     tail: Word64,
@@ -44,7 +43,6 @@ impl Receiver {
         Ok(Self {
             capacity,
             next,
-            lapped: 0,
             scratch: vec![0; scratch_len],
             tail_intent: region.word64(capacity + TAIL_INTENT_OFFSET)?,
             tail: region.word64(capacity + TAIL_OFFSET)?,
@@ -52,20 +50,10 @@ impl Receiver {
         })
     }
 
-    /// Returns the number of bytes available for records.
-    pub fn capacity(&self) -> usize {
-        self.capacity
-    }
-
     /// Returns a handle to the buffer's tail position. The tail grows with each message, so another
     /// thread can watch it for new messages. Only the transmitter may store to it.
     pub fn tail(&self) -> Word64 {
         self.tail.clone()
-    }
-
-    /// Returns the number of times that this receiver was too slow and lost messages.
-    pub fn lapped_count(&self) -> u64 {
-        self.lapped
     }
 
     /// Returns whether [`Self::receive`] would find a message or an error.
@@ -143,7 +131,6 @@ impl Receiver {
     }
 
     fn lapped(&mut self) -> ReceiveError {
-        self.lapped += 1;
         self.next = self.tail.load_acquire();
         ReceiveError::Lapped
     }

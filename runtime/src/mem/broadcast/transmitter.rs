@@ -42,11 +42,6 @@ impl Transmitter {
         })
     }
 
-    /// Returns the number of bytes available for records.
-    pub fn capacity(&self) -> usize {
-        self.capacity
-    }
-
     /// Returns the maximum message length, in bytes.
     pub fn max_message_len(&self) -> usize {
         layout::max_message_len(self.capacity)

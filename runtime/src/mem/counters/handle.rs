@@ -10,53 +10,7 @@ use crate::mem::{
     word::{Word32, Word64},
 };
 
-/// A handle to a counter with a single writer, such as a position or one agent's statistic. It is
-/// not `Clone`, so its holder is the only writer.
-#[derive(Debug)]
-pub struct OwnedCounter {
-    id: i32,
-    value: Word64,
-}
-
-impl OwnedCounter {
-    pub(super) fn of(arrays: &Arrays, id: i32, slot: Slot) -> Result<Self, OutOfRegion> {
-        let value = arrays.values.word64(slot.value + VALUE_OFFSET)?;
-        Ok(Self { id, value })
-    }
-
-    /// The counter's id.
-    pub fn id(&self) -> i32 {
-        self.id
-    }
-
-    /// Returns the last value stored.
-    pub fn get(&self) -> i64 {
-        self.value.load_relaxed()
-    }
-
-    /// Stores a value with release ordering, so a reader of the value also sees earlier writes.
-    pub fn set(&self, value: i64) {
-        // SYNC counter-value: pairs with `ReadableCounter::get` and `Counter::value`.
-        self.value.store_release(value);
-    }
-
-    /// Adds `delta`, wrapping on overflow. This is not an atomic read-modify-write.
-    pub fn add(&self, delta: i64) {
-        self.value.add_release(delta);
-    }
-
-    /// Adds 1.
-    pub fn increment(&self) {
-        self.add(1);
-    }
-
-    /// Stores `value` if it exceeds the current value. Returns whether it was stored.
-    pub fn propose_max(&self, value: i64) -> bool {
-        self.value.propose_max_release(value)
-    }
-}
-
-/// A handle to a counter with several writers, which may be in different processes.
+/// A handle to a counter for its writers, which may be in different processes.
 #[derive(Clone, Debug)]
 pub struct AtomicCounter {
     id: i32,
@@ -81,6 +35,7 @@ impl AtomicCounter {
 
     /// Stores a value with release ordering, overwriting any concurrent additions.
     pub fn set(&self, value: i64) {
+        // SYNC counter-value: pairs with `ReadableCounter::get` and `Counter::value`.
         self.value.store_release(value);
     }
 
@@ -92,11 +47,6 @@ impl AtomicCounter {
     /// Adds 1 atomically and returns the previous value.
     pub fn increment(&self) -> i64 {
         self.add(1)
-    }
-
-    /// Stores a value and returns the previous one.
-    pub fn get_and_set(&self, value: i64) -> i64 {
-        self.value.fetch_set(value)
     }
 
     /// Stores `update` if the value is `expected`. Returns whether it was stored.
@@ -139,7 +89,7 @@ impl ReadableCounter {
 
     /// Loads the value with acquire ordering, even if the id now belongs to another counter.
     pub fn get(&self) -> i64 {
-        // SYNC counter-value: pairs with `OwnedCounter::set`.
+        // SYNC counter-value: pairs with `AtomicCounter::set`.
         self.value.load_acquire()
     }
 

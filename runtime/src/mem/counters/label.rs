@@ -35,12 +35,6 @@ impl Label {
             .patch_words(self.at + LABEL_OFFSET + len, bytes);
         publish(&self.metadata, self.at, len + bytes.len());
     }
-
-    /// Returns the label, with invalid UTF-8 replaced by U+FFFD. Allocates, so it is meant for
-    /// tools.
-    pub fn text(&self) -> String {
-        text(&self.metadata, self.at)
-    }
 }
 
 pub(super) fn set(metadata: &Region, at: usize, text: &str) {

@@ -48,7 +48,7 @@ pub(super) const LABEL_OFFSET: usize = LABEL_LENGTH_OFFSET + 4;
 pub const METADATA_RECORD_LEN: usize = LABEL_OFFSET + MAX_LABEL_LEN;
 
 /// The longest key, in bytes.
-pub const MAX_KEY_LEN: usize = 112;
+pub(crate) const MAX_KEY_LEN: usize = 112;
 /// The longest label, in bytes.
 pub const MAX_LABEL_LEN: usize = 380;
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::{
-    AtomicCounter, Label, OwnedCounter, label,
+    AtomicCounter, Label, label,
     layout::{
         ALLOCATED, Arrays, BadCounters, DEADLINE_OFFSET, HOLD_OFFSET, IN_USE, KEY_OFFSET,
         MAX_KEY_LEN, OWNER_ID_OFFSET, RECLAIMED, REFERENCE_ID_OFFSET, REGISTRATION_ID_OFFSET,
@@ -146,15 +146,6 @@ impl CountersManager {
         Ok(())
     }
 
-    /// Returns a handle for the counter's single writer.
-    ///
-    /// # Errors
-    /// [`NotAllocated`] if the counter is not allocated.
-    pub fn owned(&self, counter_id: i32) -> Result<OwnedCounter, NotAllocated> {
-        let slot = self.slot(counter_id)?;
-        OwnedCounter::of(&self.arrays, counter_id, slot).map_err(|_| NotAllocated { counter_id })
-    }
-
     /// A handle for a counter with several writers.
     ///
     /// # Errors
@@ -172,15 +163,8 @@ impl CountersManager {
         Ok(Label::of(&self.arrays, self.slot(counter_id)?))
     }
 
-    /// Number of counters that could be allocated now.
-    pub fn available(&self, now_ms: i64) -> usize {
-        let never_used = self.arrays.capacity() as usize - self.allocated.len();
-        let reusable = |freed: &&FreeListEntry| freed.reusable_at_ms <= now_ms;
-        never_used + self.freed.iter().filter(reusable).count()
-    }
-
     /// Returns the largest counter id that fits in the regions.
-    pub fn max_counter_id(&self) -> i32 {
+    pub(crate) fn max_counter_id(&self) -> i32 {
         self.arrays.capacity() - 1
     }
 

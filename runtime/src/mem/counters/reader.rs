@@ -1,7 +1,7 @@
 //! The counters reader, which finds and reads counters from any thread or process (spec 01 §5.3).
 
 use super::{
-    AtomicCounter, Label, OwnedCounter, ReadableCounter, label,
+    AtomicCounter, Label, ReadableCounter, label,
     layout::{
         ALLOCATED, Arrays, BadCounters, KEY_OFFSET, MAX_KEY_LEN, OWNER_ID_OFFSET,
         REFERENCE_ID_OFFSET, REGISTRATION_ID_OFFSET, STATE_OFFSET, Slot, TYPE_ID_OFFSET, UNUSED,
@@ -17,14 +17,6 @@ pub struct CountersReader {
 }
 
 impl CountersReader {
-    /// Opens a reader over the values and metadata regions.
-    ///
-    /// # Errors
-    /// [`BadCounters`] if no counter fits, or the metadata region is too small for the values.
-    pub fn open(values: Region, metadata: Region) -> Result<Self, BadCounters> {
-        Ok(Self::over(Arrays::new(values, metadata)?))
-    }
-
     pub(super) fn over(arrays: Arrays) -> Self {
         Self { arrays }
     }
@@ -87,24 +79,6 @@ impl CountersReader {
         ReadableCounter::of(&self.arrays, counter_id, counter.slot).ok()
     }
 
-    /// Returns a single-writer handle to an allocated counter, for the client that owns it.
-    pub fn owned(&self, counter_id: i32) -> Option<OwnedCounter> {
-        let counter = self.get(counter_id)?;
-        OwnedCounter::of(&self.arrays, counter_id, counter.slot).ok()
-    }
-
-    /// Returns a multi-writer handle to an allocated counter, for the client that owns it.
-    pub fn atomic(&self, counter_id: i32) -> Option<AtomicCounter> {
-        let counter = self.get(counter_id)?;
-        AtomicCounter::of(&self.arrays, counter_id, counter.slot).ok()
-    }
-
-    /// Returns a writable handle to an allocated counter's label, for the client that owns it.
-    pub fn label(&self, counter_id: i32) -> Option<Label> {
-        let counter = self.get(counter_id)?;
-        Some(Label::of(&self.arrays, counter.slot))
-    }
-
     #[inline]
     fn state_at(&self, slot: Slot) -> State {
         // SYNC counter-state: pairs with `CountersManager::allocate`.
@@ -117,6 +91,37 @@ impl CountersReader {
             ALLOCATED => State::Allocated,
             _ => State::Reclaimed,
         }
+    }
+}
+
+/// Opens a [`CountersReader`], and writes the counters that it finds.
+pub trait CountersAccess: Sized {
+    /// Opens a reader over the values and metadata regions.
+    ///
+    /// # Errors
+    /// [`BadCounters`] if no counter fits, or the metadata region is too small for the values.
+    fn open(values: Region, metadata: Region) -> Result<Self, BadCounters>;
+
+    /// Returns a multi-writer handle to an allocated counter, for the client that owns it.
+    fn atomic(&self, counter_id: i32) -> Option<AtomicCounter>;
+
+    /// Returns a writable handle to an allocated counter's label, for the client that owns it.
+    fn label(&self, counter_id: i32) -> Option<Label>;
+}
+
+impl CountersAccess for CountersReader {
+    fn open(values: Region, metadata: Region) -> Result<Self, BadCounters> {
+        Ok(Self::over(Arrays::new(values, metadata)?))
+    }
+
+    fn atomic(&self, counter_id: i32) -> Option<AtomicCounter> {
+        let counter = self.get(counter_id)?;
+        AtomicCounter::of(&self.arrays, counter_id, counter.slot).ok()
+    }
+
+    fn label(&self, counter_id: i32) -> Option<Label> {
+        let counter = self.get(counter_id)?;
+        Some(Label::of(&self.arrays, counter.slot))
     }
 }
 
@@ -158,7 +163,7 @@ impl Counter<'_> {
     /// Returns the counter's value.
     #[inline]
     pub fn value(&self) -> i64 {
-        // SYNC counter-value: pairs with `OwnedCounter::set`.
+        // SYNC counter-value: pairs with `AtomicCounter::set`.
         let at = self.slot.value + VALUE_OFFSET;
         self.arrays.values.load_acquire64(at)
     }

@@ -61,11 +61,6 @@ impl DistinctErrorLog {
         Ok(Recorded::First)
     }
 
-    /// Number of distinct errors.
-    pub fn distinct_count(&self) -> usize {
-        self.known.len()
-    }
-
     fn append(&self, now_ms: i64, text: &str) -> Result<(), ErrorLogFull> {
         let (region, at) = (&self.region, self.next);
         let record_len = TEXT_OFFSET + text.len();

@@ -1,8 +1,6 @@
 //! The owner's side of a mark file: creation, takeover, heartbeats and termination (spec 01 §7.1,
 //! §7.2).
 
-use std::io;
-
 use super::{
     Kind, MarkFields, MarkRelay,
     layout::{
@@ -148,15 +146,6 @@ impl MarkFile {
         self.write_now();
     }
 
-    /// Flushes the file to disk. This may block for a long time, so call it only at start-up and
-    /// shutdown.
-    ///
-    /// # Errors
-    /// Any I/O error from the operating system.
-    pub fn flush(&self) -> io::Result<()> {
-        self.words.region.flush()
-    }
-
     /// Writes changes to the file if the region is an in-memory copy of it, unless a `MarkRelay`
     /// writes them from another thread.
     fn write_unless_relayed(&self) {
@@ -206,7 +195,7 @@ impl MarkFile {
     ///
     /// # Errors
     /// [`OutOfRegion`] if the file is too short for the field.
-    pub fn get64(&self, field: Field64) -> Result<i64, OutOfRegion> {
+    pub(crate) fn get64(&self, field: Field64) -> Result<i64, OutOfRegion> {
         let word = self.words.region.word64(self.words.block + field.0)?;
         Ok(word.load_acquire())
     }

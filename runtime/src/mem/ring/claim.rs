@@ -35,16 +35,6 @@ impl<'a> Claim<'a> {
         claim
     }
 
-    /// Length of the message in bytes.
-    pub fn len(&self) -> usize {
-        self.message_len
-    }
-
-    /// Whether the message has no bytes.
-    pub fn is_empty(&self) -> bool {
-        self.message_len == 0
-    }
-
     /// Copies `bytes` into the message at offset `at`.
     ///
     /// # Panics
@@ -73,11 +63,6 @@ impl<'a> Claim<'a> {
         let finished = self.finish();
         std::mem::forget(self);
         finished
-    }
-
-    /// Aborts the claim. This is equivalent to dropping it.
-    pub fn abort(self) {
-        drop(self);
     }
 
     fn finish(&self) -> Result<(), ClaimLost> {

@@ -32,9 +32,9 @@ use super::{region::Region, word::Word64};
 
 pub use claim::{Claim, ClaimLost, Refused};
 pub use layout::{BadRing, TRAILER_LEN};
-pub use read::{Action, CorruptRecord};
+pub use read::CorruptRecord;
 
-/// The shared state of a ring buffer: its capacity, positions, heartbeat and correlation counter.
+/// The shared state of a ring buffer: its capacity and positions.
 #[derive(Clone, Debug)]
 pub struct Ring {
     region: Region,
@@ -43,8 +43,6 @@ pub struct Ring {
     tail: Word64,
     head_cache: Word64,
     head: Word64,
-    correlation: Word64,
-    heartbeat: Word64,
 }
 
 impl Ring {
@@ -60,15 +58,8 @@ impl Ring {
             tail: region.word64(capacity + layout::TAIL_OFFSET)?,
             head_cache: region.word64(capacity + layout::HEAD_CACHE_OFFSET)?,
             head: region.word64(capacity + layout::HEAD_OFFSET)?,
-            correlation: region.word64(capacity + layout::CORRELATION_OFFSET)?,
-            heartbeat: region.word64(capacity + layout::HEARTBEAT_OFFSET)?,
             region,
         })
-    }
-
-    /// Returns the number of bytes available for records.
-    pub fn capacity(&self) -> usize {
-        self.capacity
     }
 
     /// Returns the maximum message length, in bytes.
@@ -101,17 +92,6 @@ impl Ring {
             before = after;
         }
         size
-    }
-
-    /// Returns a correlation id that is unique among all users of this ring buffer.
-    pub fn next_correlation_id(&self) -> i64 {
-        self.correlation.fetch_add(1)
-    }
-
-    /// Returns the consumer's last heartbeat in milliseconds since the epoch, 0 if there has been
-    /// none, or −1 if the consumer is closed.
-    pub fn consumer_heartbeat_ms(&self) -> i64 {
-        self.heartbeat.load_acquire()
     }
 
     /// Returns the buffer index of a position. It is in bounds and aligned even if the position is

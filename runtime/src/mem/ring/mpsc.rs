@@ -4,7 +4,7 @@
 use super::{
     BadRing, Claim, Refused, Ring, claim,
     layout::{HEADER_LEN, LENGTH_OFFSET, PADDING_TYPE, RECORD_ALIGNMENT, TYPE_OFFSET},
-    read::{Action, CorruptRecord, Reader},
+    read::{CorruptRecord, Reader},
 };
 use crate::mem::region::Region;
 
@@ -132,30 +132,9 @@ impl Consumer {
     pub fn read(
         &mut self,
         limit: usize,
-        mut handler: impl FnMut(i32, &[u8]),
-    ) -> Result<usize, CorruptRecord> {
-        self.reader.read(limit, |type_id, message| {
-            handler(type_id, message);
-            Action::Continue
-        })
-    }
-
-    /// Like [`Self::read`], but the handler returns an `Action` for each message. An aborted
-    /// message is not counted.
-    ///
-    /// # Errors
-    /// `CorruptRecord` if another process corrupted the buffer. Reading may continue.
-    pub fn controlled_read(
-        &mut self,
-        limit: usize,
-        handler: impl FnMut(i32, &[u8]) -> Action,
+        handler: impl FnMut(i32, &[u8]),
     ) -> Result<usize, CorruptRecord> {
         self.reader.read(limit, handler)
-    }
-
-    /// Stores the consumer's heartbeat in milliseconds since the epoch, or −1 to mark it closed.
-    pub fn set_heartbeat_ms(&self, epoch_ms: i64) {
-        self.ring().heartbeat.store_release(epoch_ms);
     }
 
     /// Turns an uncommitted claim at the head into padding. Returns whether there was one.

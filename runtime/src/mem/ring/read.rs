@@ -6,19 +6,6 @@ use super::{
     layout::{self, HEADER_LEN, LENGTH_OFFSET, PADDING_TYPE, TYPE_OFFSET},
 };
 
-/// The action to take after a handler has processed a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
-    /// Leave the message in the buffer and stop. The next read starts with it.
-    Abort,
-    /// Consume the message and stop.
-    Break,
-    /// Consume the message, release its space to producers immediately, and continue.
-    Commit,
-    /// Consume the message and continue.
-    Continue,
-}
-
 /// The reading side of a ring buffer. Messages are copied to a scratch buffer, because another
 /// process could change them in place at any time.
 #[derive(Debug)]
@@ -40,7 +27,7 @@ impl Reader {
     pub(super) fn read(
         &mut self,
         limit: usize,
-        mut handler: impl FnMut(i32, &[u8]) -> Action,
+        mut handler: impl FnMut(i32, &[u8]),
     ) -> Result<usize, CorruptRecord> {
         let ring = &self.ring;
         let mut batch = Batch::new(ring);
@@ -67,21 +54,8 @@ impl Reader {
             }
             let message = &mut self.scratch[..message_len];
             ring.region.read_words(at + HEADER_LEN, message);
-            match handler(type_id, message) {
-                Action::Abort => {
-                    batch.len -= layout::aligned(HEADER_LEN + message_len);
-                    break;
-                }
-                Action::Break => {
-                    taken += 1;
-                    break;
-                }
-                Action::Commit => {
-                    taken += 1;
-                    batch.publish();
-                }
-                Action::Continue => taken += 1,
-            }
+            handler(type_id, message);
+            taken += 1;
         }
         Ok(taken)
     }

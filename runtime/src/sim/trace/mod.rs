@@ -16,13 +16,13 @@ pub struct Line<'a> {
     /// Virtual nanoseconds since the start.
     pub at_ns: u64,
     /// The process's name, or `-`.
-    pub process: &'a str,
+    pub(crate) process: &'a str,
     /// The agent involved, if any: its thread's index and its own index on that thread.
-    pub agent: Option<(u32, u16)>,
+    pub(crate) agent: Option<(u32, u16)>,
     /// The kind of event.
-    pub event: &'static str,
+    pub(crate) event: &'static str,
     /// The details of the event.
-    pub detail: fmt::Arguments<'a>,
+    pub(crate) detail: fmt::Arguments<'a>,
 }
 
 impl fmt::Display for Line<'_> {

@@ -16,7 +16,7 @@ use crate::testing::FreshDir;
 ///
 /// # Panics
 /// If the program does not compile.
-pub(super) fn compile(installation: &Installation, program: &Path, classes: &Path) {
+fn compile(installation: &Installation, program: &Path, classes: &Path) {
     let compiled = Command::new(installation.java.with_file_name("javac"))
         .args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC"])
         .args(["-proc:none", "-sourcepath"])

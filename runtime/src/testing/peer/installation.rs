@@ -10,7 +10,7 @@ use std::{
 use crate::testing::skip::{omit, record, skipped};
 
 /// The oldest release of Aeron that the tests run against. `.ci/run` fetches and requires it.
-pub const AERON_VERSION: &str = "1.47.4";
+pub(crate) const AERON_VERSION: &str = "1.47.4";
 
 /// The Java launcher and Aeron's jar.
 #[derive(Debug)]

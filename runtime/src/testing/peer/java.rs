@@ -16,8 +16,6 @@ pub struct Java {
     program: PathBuf,
     options: Vec<String>,
     arguments: Vec<String>,
-    /// The directory that [`Self::compile`] has filled.
-    classes: Option<PathBuf>,
 }
 
 impl Java {
@@ -27,21 +25,7 @@ impl Java {
             program: program.as_ref().to_owned(),
             options: Vec::new(),
             arguments: Vec::new(),
-            classes: None,
         }
-    }
-
-    /// Compiles the program now, into a directory of the caller's choice. Returns `None` if Java or
-    /// Aeron is missing.
-    ///
-    /// # Panics
-    /// If Java or Aeron is missing although `TARANIS_REQUIRE_PEERS` is 1, or if the program does
-    /// not compile.
-    pub fn compile(mut self, classes: &Path) -> Option<Self> {
-        let installation = Installation::for_use_by(self.program.display())?;
-        classes::compile(installation, &self.program, classes);
-        self.classes = Some(classes.to_owned());
-        Some(self)
     }
 
     /// Adds an option of the virtual machine, such as `-Daeron.dir=…`.
@@ -86,9 +70,7 @@ impl Java {
             env::current_dir()
         );
         let jar = installation.jar.display();
-        let classes = self
-            .classes
-            .or_else(|| classes::cached(installation, &self.program));
+        let classes = classes::cached(installation, &self.program);
         let (path, program) = match (classes, self.program.file_stem()) {
             (Some(classes), Some(class)) => (format!("{jar}:{}", classes.display()), class),
             // Without compiled classes, pass the source file, which the `java` launcher compiles

@@ -39,13 +39,13 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub use installation::{AERON_VERSION, aeron_is_at_least, needs_aeron};
+pub use installation::{aeron_is_at_least, needs_aeron};
 pub use java::Java;
 
 use super::free_ports;
 
 /// The prefix of the line that a peer prints once it accepts commands.
-pub const READY: &str = "READY";
+pub(crate) const READY: &str = "READY";
 
 /// How long to wait for a program to exit after its standard output closes.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@ use std::{net::Ipv4Addr, path::PathBuf, thread};
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, Rng},
+    cycle::{Cycle, CycleIo as _, Rng},
     halt::Halt,
     invoker::{CycleStatus, Invoker},
     io::{BlockingOp, BlockingWorker, FileAccess, Opening, Outcome, plain::PlainBackend},
@@ -46,7 +46,7 @@ pub(crate) fn a_slow_look_up_holds_up_no_other_blocking_op(make: Make) {
         let host = "localhost".to_owned();
         let lookup = seats.turn(0, |cycle| {
             cycle
-                .blocking_ops
+                .blocking_ops()
                 .ask(BlockingOp::Resolve { host })
                 .unwrap()
         });
@@ -76,7 +76,7 @@ pub(crate) fn no_blocking_op_is_lost_when_the_desk_ends(make: Make) {
             },
             BlockingOp::Unlink { path: file },
         ];
-        blocking_ops.map(|blocking_op| cycle.blocking_ops.ask(blocking_op).unwrap())
+        blocking_ops.map(|blocking_op| cycle.blocking_ops().ask(blocking_op).unwrap())
     });
     seats.cycle();
     let halt = Halt::new();
@@ -125,7 +125,7 @@ impl ClosingAgent {
     fn ask(&self, which: usize, cycle: &mut Cycle<'_>) {
         let path = self.paths[which].clone();
         cycle
-            .blocking_ops
+            .blocking_ops()
             .ask(BlockingOp::CreateDirectory { path })
             .unwrap();
     }

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use taranis_runtime::{
-    io::{BlockingOp, Interest, IoFailure, Multicast, Outcome, SocketOptions},
+    io::{BlockingOp, Interest, IoFailure, Multicast, Outcome, SocketOptions, UdpOps as _},
     mem::Region,
     testing::{ports::free_ports, skip::left_out},
 };

@@ -261,7 +261,7 @@ impl ConductorState {
             self.logs.release(ready.registration_id, self.now_ns);
             ClientError::Log {
                 path: ready.log_path().to_owned(),
-                source,
+                source: source.into(),
             }
         })?;
         let lifeline = HandleState::new();

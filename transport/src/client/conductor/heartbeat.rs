@@ -1,7 +1,9 @@
 //! The client's heartbeat, a counter that the driver allocates on the client's first command
 //! (spec 05 §1.5).
 
-use taranis_runtime::mem::counters::{AtomicCounter, Counter, CountersReader, HeldCounter};
+use taranis_runtime::mem::counters::{
+    AtomicCounter, Counter, CountersAccess as _, CountersReader, HeldCounter,
+};
 
 use crate::{
     client::error::ClientError,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use taranis_runtime::{
-    io::{BlockingOp, BlockingOps, CompletionQueue, Outcome, Ticket},
+    io::{BlockingOp, BlockingOps, CompletionQueue, Completions as _, Outcome, Ticket},
     mem::{Region, RegionMapper},
 };
 
@@ -137,7 +137,7 @@ impl Logs {
         })?;
         let log = LogBuffer::attach(region.clone()).map_err(|source| ClientError::Log {
             path: path.to_owned(),
-            source,
+            source: source.into(),
         })?;
         let shared = self.in_use.entry(id).or_insert(Shared { region, users: 0 });
         shared.users += 1;

@@ -34,12 +34,12 @@ use std::{cell::Cell, collections::VecDeque, sync::Arc, thread};
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     log_limiter::LogLimiter,
     mem::{
         RegionMapper,
         broadcast::{self, ReceiveError},
-        counters::CountersReader,
+        counters::{CountersAccess as _, CountersReader},
         ring::mpsc,
     },
     readiness::wake_when_idle_from,
@@ -215,17 +215,20 @@ impl ClientConductor {
 
     fn turn_in(&mut self, cycle: &mut Cycle<'_>) -> WorkStatus {
         if self.core.stand_in.is_none() {
-            self.core.register_client(cycle.waker_registry);
+            self.core.register_client(cycle.waker_registry());
             let stand_in = StandInTimestamp::never();
-            cycle.heartbeats.keep(stand_in.writer(&self.core.link));
+            cycle.heartbeats().keep(stand_in.writer(&self.core.link));
             self.core.stand_in = Some(stand_in);
             // The driver times a client out only after its first command, so an agent may start at any time.
             if !self.core.has_run {
                 self.core.liveness.restart(cycle.now.mono_ns);
             }
         }
-        self.core.logs.take_arrivals(cycle.mail, cycle.blocking_ops);
-        self.turn_with(cycle.now, Mapper::Later(cycle.blocking_ops))
+        let queues = cycle.queues();
+        self.core
+            .logs
+            .take_arrivals(queues.mail, queues.blocking_ops);
+        self.turn_with(cycle.now, Mapper::Later(cycle.blocking_ops()))
     }
 
     fn turn_with(&mut self, now: Now, mut mapper: Mapper<'_>) -> WorkStatus {
@@ -294,7 +297,7 @@ impl ClientConductor {
                 Ok(true) => outcome?,
                 Ok(false) => return Ok(read),
                 Err(ReceiveError::Lapped) => return Err(ClientError::BroadcastLapped),
-                Err(corrupt) => return Err(ClientError::BroadcastCorrupt(corrupt)),
+                Err(corrupt) => return Err(ClientError::BroadcastCorrupt(corrupt.into())),
             }
         }
         Ok(EVENTS_PER_CYCLE)

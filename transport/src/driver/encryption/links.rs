@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use taranis_runtime::{
     config::Setting as _,
     cycle::Cycle,
-    io::{Full, NetOut, Outcome, Run, Socket, Ticket},
+    io::{Full, NetOut, Outcome, Run, Socket, Ticket, UdpOps as _},
     mem::Span,
 };
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use taranis_runtime::{
-    io::{Full, NetOut, Run, Socket, Ticket},
+    io::{Full, NetOut, Run, Socket, Ticket, UdpOps as _},
     mem::Span,
 };
 

@@ -3,7 +3,7 @@
 
 use taranis_runtime::{
     idmap::IdMap,
-    io::{Full, Outcome, Ticket},
+    io::{Full, Outcome, Ticket, TicketBits as _},
     mem::{Span, arena::Arena},
 };
 

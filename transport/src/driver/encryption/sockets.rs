@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use taranis_runtime::io::{NetOut, Socket, SocketToken};
+use taranis_runtime::io::{NetOut, Socket, SocketToken, UdpOps as _};
 
 use super::{
     MS, Route,

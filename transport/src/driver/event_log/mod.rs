@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use taranis_runtime::{
     cycle::Cycle,
-    io::{Datagram, Run},
+    io::{Completions as _, Datagram, Run, UdpOps as _},
     mem::{Span, Word64},
 };
 

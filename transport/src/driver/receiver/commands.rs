@@ -1,7 +1,10 @@
 //! The receiver's handling of commands from the conductor, which add and remove endpoints,
 //! destinations, subscribed streams and images (spec 03 §4.2, §4.12).
 
-use taranis_runtime::{cycle::Cycle, io::Interest};
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{Interest, UdpOps as _},
+};
 
 use super::{
     Closing, Receiver,

@@ -3,8 +3,8 @@
 use std::mem;
 
 use taranis_runtime::{
-    cycle::Cycle,
-    io::{Datagram, Run, Socket},
+    cycle::{Cycle, CycleIo as _},
+    io::{Completions as _, Datagram, Run, Socket},
     wakers::descriptor::wake_listeners,
 };
 
@@ -57,7 +57,7 @@ impl Receiver {
         (self.links, self.opened, self.stamped) = (links, scratch, stamped);
         self.system.bytes_received.add(bytes as i64);
         if mem::take(&mut self.has_new_data) {
-            wake_listeners(cycle.waker_registry);
+            wake_listeners(cycle.waker_registry());
         }
         received
     }

@@ -24,7 +24,7 @@ use crate::{
         DataDatagram, ErrorFrame, GroupTag, Nak, ResponseSetup, Rttm, StatusMessage, StreamState,
         limits::{FRAME_ALIGNMENT, MAX_ERROR_FRAME_LENGTH},
     },
-    log::{Gap, GapScanner, Inserted, Inserter, LogBuffer, LogError, StatusWriter},
+    log::{Gap, GapScanner, Inserted, Inserter, LogBuffer, LogError, Places as _, StatusWriter},
 };
 
 /// The error code that means that a subscriber has rejected the image.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use taranis_runtime::{
-    io::{Run, Socket},
+    io::{Run, Socket, UdpOps as _},
     mem::{Region, Word64},
     testing::held::HeldNet,
 };

@@ -40,7 +40,7 @@ use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
-    io::{Completion, Outcome, Socket, Ticket},
+    io::{Completion, Completions as _, Outcome, Socket, Ticket, UdpOps as _},
     readiness::{wake_when_idle, wake_when_idle_from},
     scheduler::{Depth, Probe},
 };
@@ -138,7 +138,7 @@ impl Receiver {
         for Completion {
             ticket,
             mut outcome,
-        } in cycle.mail.take_completions()
+        } in cycle.mail.drain()
         {
             if let Some(links) = &mut self.links {
                 links.on_completion(ticket, &mut outcome);

@@ -6,9 +6,12 @@ use std::net::SocketAddr;
 use crossbeam_channel::{Receiver, Sender as Channel, unbounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     invoker::Invoker,
-    io::{BlockingOp, Interest, Outcome, Socket, SocketOptions, SocketToken, Wake},
+    io::{
+        BlockingOp, Completions as _, Interest, Outcome, Socket, SocketOptions, SocketToken,
+        UdpOps as _, Wake,
+    },
     mem::{Region, Word64},
     scheduler::{Depth, Probe},
     sim::{Delay, Settings, Simulation},
@@ -56,12 +59,12 @@ impl Agent for Binder {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         let (local, options) = (self.local, SocketOptions::UNICAST);
         let blocking_op = BlockingOp::Bind { local, options };
-        cycle.blocking_ops.ask(blocking_op).map_err(Fault::stop)?;
+        cycle.blocking_ops().ask(blocking_op).map_err(Fault::stop)?;
         Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        for completion in cycle.mail.take_completions() {
+        for completion in cycle.mail.drain() {
             if let Outcome::Socket(token) = completion.outcome {
                 self.token.send(token).map_err(Fault::stop)?;
             }

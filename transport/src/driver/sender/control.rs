@@ -3,7 +3,10 @@
 
 use std::{mem, net::SocketAddr};
 
-use taranis_runtime::{cycle::Cycle, io::Datagram};
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{Completions as _, Datagram},
+};
 
 use super::{Sender, endpoint::Audience};
 use crate::{

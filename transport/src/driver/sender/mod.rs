@@ -30,7 +30,10 @@ use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
-    io::{Completion, Interest, NetOut, Outcome, Socket, Ticket, Wake, refused_sockets},
+    io::{
+        Completion, Completions as _, Interest, NetOut, Outcome, Socket, Ticket, TicketBits as _,
+        UdpOps as _, Wake,
+    },
     readiness::{wake_when_idle, wake_when_idle_from},
     scheduler::{Depth, Probe},
 };
@@ -156,12 +159,12 @@ impl Sender {
     }
 
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) {
-        self.take_refusals(refused_sockets(cycle.mail));
+        self.take_refusals(cycle.mail.refused_sockets());
         let is_brief = self.is_brief(cycle.probe());
         for Completion {
             ticket,
             mut outcome,
-        } in cycle.mail.take_completions()
+        } in cycle.mail.drain()
         {
             if let Some(links) = &mut self.links {
                 links.on_completion(ticket, &mut outcome);

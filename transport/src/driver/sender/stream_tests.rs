@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use taranis_runtime::{
     idmap::IdMap,
-    io::Ticket,
+    io::{Ticket, TicketBits as _},
     mem::{Region, Word64},
     testing::held::{HeldNet, HeldSend},
 };

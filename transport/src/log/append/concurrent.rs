@@ -52,7 +52,7 @@ impl ConcurrentAppender {
     /// # Errors
     /// As [`ConcurrentAppender::offer`].
     #[inline]
-    pub fn offer_with(
+    pub(crate) fn offer_with(
         &self,
         message: &[u8],
         limit: i64,
@@ -111,7 +111,7 @@ impl ConcurrentAppender {
 
     /// Returns the maximum message length, in bytes.
     #[inline]
-    pub fn max_message_length(&self) -> usize {
+    pub(crate) fn max_message_length(&self) -> usize {
         self.producer.shape().max_message_length()
     }
 

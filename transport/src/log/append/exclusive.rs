@@ -340,13 +340,13 @@ impl Appender {
 
     /// Returns the maximum payload length of one frame, in bytes.
     #[inline]
-    pub fn max_payload_length(&self) -> usize {
+    pub(crate) fn max_payload_length(&self) -> usize {
         self.producer.max_payload()
     }
 
     /// Returns the maximum message length, in bytes.
     #[inline]
-    pub fn max_message_length(&self) -> usize {
+    pub(crate) fn max_message_length(&self) -> usize {
         self.shape().max_message_length()
     }
 

@@ -2,6 +2,7 @@
 //! §4.8).
 
 use crate::log::{
+    Places as _,
     frame::{FRAME_ALIGNMENT, aligned},
     shape::Shape,
     term::Terms,
@@ -41,7 +42,7 @@ impl GapScanner {
 
     /// Returns the log's term length and initial term id, with the position arithmetic based on
     /// them.
-    pub fn shape(&self) -> &Shape {
+    pub(crate) fn shape(&self) -> &Shape {
         self.terms.shape()
     }
 

@@ -3,6 +3,7 @@
 
 use super::gap::Gap;
 use crate::log::{
+    Places as _,
     frame::{FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, Source, TYPE_PAD, frame_length},
     shape::{PARTITIONS, Shape},
     term::Terms,
@@ -50,7 +51,7 @@ impl Inserter {
 
     /// Returns the log's term length and initial term id, with the position arithmetic based on
     /// them.
-    pub fn shape(&self) -> &Shape {
+    pub(crate) fn shape(&self) -> &Shape {
         self.terms.shape()
     }
 

@@ -5,6 +5,7 @@ use taranis_runtime::mem::Span;
 
 use super::filler::FILLER;
 use crate::log::{
+    Places as _,
     frame::{self, HEADER_LENGTH, TYPE_PAD, aligned},
     shape::Shape,
     term::Terms,
@@ -43,7 +44,7 @@ impl Scanner {
 
     /// Returns the log's term length and initial term id, with the position arithmetic based on
     /// them.
-    pub fn shape(&self) -> &Shape {
+    pub(crate) fn shape(&self) -> &Shape {
         self.terms.shape()
     }
 

@@ -5,7 +5,7 @@ pub(super) mod check;
 mod uncommitted;
 
 use taranis_runtime::idmap::IdMap;
-use taranis_transport::client::ImageInfo;
+use taranis_transport::client::{ImageInfo, origin_of};
 
 use super::{
     fault::SessionFault, ingress::image_index::ImageIndex, messenger::Messenger,
@@ -132,7 +132,7 @@ impl OpenSessions {
     ) -> Option<&mut ClusterSession> {
         let session = self.by_id.get_mut(id).filter(|session| session.is_open())?;
         let sender = image.correlation_id();
-        if session.is_claimable() && image.origin().may_act_for(&session.response.channel) {
+        if session.is_claimable() && origin_of(image).may_act_for(&session.response.channel) {
             session.ingress_image = Some(sender);
             self.by_image.add(Some(sender), id);
         }

@@ -7,7 +7,7 @@ mod tests;
 use taranis_runtime::{
     config::{ConfigError, Setting as _},
     idle::IdleStrategy,
-    layout::{Layout, ThreadSpec},
+    layout::{Assign as _, Layout, ThreadSpec},
     pin::{self, Core, inherited_cores},
 };
 

@@ -1,6 +1,10 @@
 //! Tests of the threads that the settings for cores give on made-up machines.
 
-use taranis_runtime::{io::BlockingWorker, layout::Placement, testing::FreshDir};
+use taranis_runtime::{
+    io::BlockingWorker,
+    layout::{Assign as _, Placement},
+    testing::FreshDir,
+};
 
 use super::*;
 use crate::node::{Flag, ProcessRole, unused_variables};

@@ -1,5 +1,6 @@
 //! What `taranis health`, the metrics and the log say about a cluster that cannot commit or purge.
 
+use taranis_runtime::mem::counters::CountersAccess as _;
 use taranis_transport::tools::{sample::Sample, stat::Stat};
 
 use super::*;

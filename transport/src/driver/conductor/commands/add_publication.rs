@@ -35,7 +35,7 @@ use crate::{
         delegates::SendEndpointId,
         encryption::Binding,
     },
-    uri::{PublicationParams, UdpChannel, check_original_publication, check_publication_addresses},
+    uri::{PublicationParams, UdpChannel, check_original_publication, check_publication},
 };
 
 /// The validated arguments of a command that adds a publication.
@@ -206,7 +206,7 @@ impl PublicationCommand<'_> {
     ) -> Result<Progress, Refusal> {
         self.check_unused()?;
         self.context.policy.of_endpoint(&channel)?;
-        check_publication_addresses(&channel)?;
+        check_publication(&channel)?;
         check_correlation(&add.params, self.subscriptions, self.images)?;
         check_supported(&channel.uri)?;
         let policy = &self.context.policy;

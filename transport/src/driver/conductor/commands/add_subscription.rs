@@ -30,7 +30,7 @@ use crate::{
     },
     uri::{
         ChannelUri, ControlMode, SubscriptionParams, UdpChannel, check_destination,
-        check_subscription_addresses,
+        check_subscription,
     },
 };
 
@@ -113,7 +113,7 @@ impl SubscriptionCommand<'_> {
         channel: UdpChannel,
     ) -> Result<Progress, Refusal> {
         self.context.policy.of_endpoint(&channel)?;
-        check_subscription_addresses(&channel)?;
+        check_subscription(&channel)?;
         check_supported(&channel.uri)?;
         if let Some(endpoint) = self.endpoints.find(&channel)? {
             self.check_options(endpoint, &add)?;

@@ -10,9 +10,9 @@ pub(crate) mod reply;
 pub(super) mod work;
 
 use taranis_runtime::{
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{BlockingOp, Outcome, Ticket},
-    mem::ring::{Action, mpsc::Consumer},
+    mem::ring::mpsc::Consumer,
 };
 
 use super::{
@@ -126,7 +126,7 @@ impl Commands {
         };
         match &work.waiting {
             WaitReason::Room(blocking_op) => {
-                if let Ok(ticket) = cycle.blocking_ops.ask(blocking_op.clone()) {
+                if let Ok(ticket) = cycle.blocking_ops().ask(blocking_op.clone()) {
                     work.waiting = WaitReason::Outcome(ticket);
                 }
                 None
@@ -200,13 +200,12 @@ impl Commands {
         } else if self.order.is_full() {
             0
         } else {
-            let read = self.ring.controlled_read(1, |type_id, message| {
+            let read = self.ring.read(1, |type_id, message| {
                 match Command::decode(type_id, message) {
                     Ok(command) if self.order.hold(&command, message) => {}
                     Ok(command) => begin(context, &command),
                     Err(refused) => refuse_malformed(context, &refused),
                 }
-                Action::Continue
             });
             read.unwrap_or_else(|corrupt| {
                 context.record(&Refusal::new(
@@ -254,7 +253,8 @@ fn proceed(
     mut progress: Result<Progress, Refusal>,
 ) -> Option<PendingCommand> {
     let now_ms = context.now_ms();
-    let mut ask = |blocking_op: BlockingOp| match cycle.blocking_ops.ask(blocking_op.clone()) {
+    let names = cycle.names();
+    let mut ask = |blocking_op: BlockingOp| match cycle.blocking_ops().ask(blocking_op.clone()) {
         Ok(ticket) => WaitReason::Outcome(ticket),
         Err(_) => WaitReason::Room(blocking_op),
     };
@@ -268,7 +268,7 @@ fn proceed(
             }
             Ok(Progress::Resolved(channel)) => components.on_channel(context, request, *channel),
             Ok(Progress::Maps(step, log)) => {
-                let created = context.create_log(log, cycle.names);
+                let created = context.create_log(log, names);
                 if created.is_err() {
                     components.end_pending(context, request.correlation_id);
                 }
@@ -284,7 +284,7 @@ fn proceed(
     };
     components
         .clients()
-        .check_waker(cycle.waker_registry, request.client_id);
+        .check_waker(cycle.waker_registry(), request.client_id);
     next.map(|(step, waiting)| PendingCommand {
         since_ns: cycle.now.mono_ns,
         request,

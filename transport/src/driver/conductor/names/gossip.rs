@@ -8,10 +8,10 @@ use std::{
 
 use taranis_runtime::{
     agent::Fault,
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{
-        BlockingOp, Datagram, Interest, Outcome, Socket, SocketOptions, Ticket,
-        net::SMALL_SEND_BYTES,
+        BlockingOp, Completions as _, Datagram, Interest, Outcome, Socket, SocketOptions, Ticket,
+        TicketBits as _, UdpOps as _, net::SMALL_SEND_BYTES,
     },
 };
 
@@ -250,7 +250,10 @@ impl Gossip {
             State::Open(socket) => socket,
             State::ToBind => {
                 let (local, options) = (self.interface, SocketOptions::UNICAST);
-                if let Ok(ticket) = cycle.blocking_ops.ask(BlockingOp::Bind { local, options }) {
+                if let Ok(ticket) = cycle
+                    .blocking_ops()
+                    .ask(BlockingOp::Bind { local, options })
+                {
                     self.socket = State::Binding(ticket);
                 }
                 return Ok(1);

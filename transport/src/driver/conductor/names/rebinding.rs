@@ -7,7 +7,7 @@
 use std::{collections::VecDeque, net::IpAddr};
 
 use taranis_runtime::{
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{BlockingOp, Outcome, Ticket},
 };
 
@@ -178,7 +178,11 @@ impl Rebinding {
             None => BlockingOp::ListInterfaces,
         };
         // If the queue is full, the next round makes up for it.
-        self.in_progress = cycle.blocking_ops.ask(operation).ok().map(|it| (it, step));
+        self.in_progress = cycle
+            .blocking_ops()
+            .ask(operation)
+            .ok()
+            .map(|it| (it, step));
         if step.is_none() {
             self.is_round_wanted = self.in_progress.is_none();
             self.next_round_ns = now_ns + DESTINATION_TIMEOUT_NS;

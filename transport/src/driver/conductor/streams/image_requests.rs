@@ -2,7 +2,7 @@
 //! image exists (spec 03 §4.4, 04 §2.11).
 
 use taranis_runtime::{
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::{Outcome, Ticket},
     readiness::Readiness,
     scheduler::Probe,
@@ -93,8 +93,8 @@ impl ImageRequests {
             len,
             is_sparse: new.subscription.params.is_sparse,
         };
-        let created = context.create_log(log, cycle.names);
-        match created.map(|blocking_op| cycle.blocking_ops.ask(blocking_op)) {
+        let created = context.create_log(log, cycle.names());
+        match created.map(|blocking_op| cycle.blocking_ops().ask(blocking_op)) {
             Ok(Ok(ticket)) => self.mapping.push(Mapping {
                 request,
                 correlation_id,

@@ -15,7 +15,7 @@ use taranis_runtime::{
 use crate::{
     driver::conductor::completions::Completions,
     log::{
-        LogBuffer,
+        LogBuffer, Places as _,
         prefault::{Extent, PAGE, Prefault},
     },
 };

@@ -10,7 +10,7 @@ use crate::{
         agenda::Watches,
         conductor::{context::Context, counters::AllocatedCounter},
     },
-    log::{Cleaner, LogBuffer, LogError, StatusWriter, Tails, Unblocker},
+    log::{Cleaner, LogBuffer, LogError, Places as _, StatusWriter, Tails, Unblocker},
     uri::PublicationParams,
 };
 

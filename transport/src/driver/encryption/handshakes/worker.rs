@@ -6,7 +6,7 @@ use std::{net::SocketAddr, sync::Arc};
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
-    cycle::Cycle,
+    cycle::{Cycle, CycleIo as _},
     io::Socket,
     mem::Word64,
     scheduler::Probe,
@@ -116,7 +116,7 @@ impl WorkerQueues {
 
     pub(super) fn wake_worker(&mut self, cycle: &Cycle<'_>) {
         if std::mem::take(&mut self.needs_wake) {
-            cycle.waker_registry.wake_helpers();
+            cycle.waker_registry().wake_helpers();
         }
     }
 }

@@ -30,7 +30,10 @@ use crate::{
         Heartbeat, Setup, StatusMessage, StreamState,
         limits::{HEARTBEAT_INTERVAL_NS, SETUP_INTERVAL_NS},
     },
-    log::{LogBuffer, LogError, Scanner, Shape, Status, Tails, append::notice::AppendNotice},
+    log::{
+        LogBuffer, LogError, Places as _, Scanner, Shape, Status, Tails,
+        append::notice::AppendNotice,
+    },
 };
 
 /// The maximum number of data sends per publication and duty cycle, so that no publication starves

@@ -15,6 +15,7 @@ use crate::{
         },
     },
     frame::{Nak, limits::max_message_length},
+    log::Places as _,
 };
 
 /// The maximum number of datagrams retransmitted per publication and duty cycle.

@@ -1,6 +1,8 @@
 //! Tests that the simulation's invariants cover a member that has started from a snapshot. They
 //! must notice if its [`TimerWorkload`] differs from the others'.
 
+use taranis_runtime::mem::counters::CountersAccess as _;
+
 use super::*;
 use crate::testkit::sim::{TimerWorkload, workloads::timer_workload::DIGEST_TYPE};
 
