@@ -11,12 +11,13 @@
 //! | Module | Contents |
 //! |---|---|
 //! | [`layout`] | The binary layout of the file |
-//! | [`recording`] | A validated entry |
-//! | [`index`] | [`Catalog`]: all entries, by recording id |
-//! | [`edit`] | Edits to entries |
+//! | `recording` | A validated entry |
+//! | `index` | [`Catalog`]: all entries, by recording id |
+//! | `edit` | Edits to entries |
 //! | [`mod@file`] | Ordered, asynchronous writes to the file |
 //! | [`setup`] | Opening or creating the file at startup |
 //! | [`recover`], [`walk`], [`repair`] | Recovery of stop positions after a crash: the decision rule, the frame scan and the repair |
+//! | `damage` | Descriptions of damaged ranges, for their repair from another copy |
 //! | `last_run` | The settings that the last run has written with |
 //! | `losses` | Detection of data lost in a power failure |
 //! | `mapped_note` | The note that pages may have been written before their data |
@@ -30,15 +31,16 @@
 pub(crate) mod checked_end;
 mod compaction;
 pub(crate) mod coverage;
-pub mod edit;
+pub(crate) mod damage;
+mod edit;
 pub mod file;
-pub mod index;
+mod index;
 pub(crate) mod last_run;
 pub mod layout;
 mod losses;
 pub(crate) mod mapped_note;
 pub(crate) mod migration;
-pub mod recording;
+mod recording;
 pub mod recover;
 pub(crate) mod remnants;
 pub mod repair;

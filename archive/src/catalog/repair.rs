@@ -11,6 +11,7 @@ use taranis_runtime::io::{Disk, Entry};
 use super::{
     checked_end::{CheckedEnd, Findings, Writes},
     coverage::{self, Names},
+    damage::{RecoveredEnd, describe_range},
     index::Catalog,
     layout::FILE_NAME,
     losses::{Loss, end_before, end_of_stopped, path_of, written_until_ms},
@@ -22,7 +23,6 @@ use super::{
 use crate::{
     checksum::Checksum,
     codecs::RecordingState,
-    conductor::inspector::{describe_range, link::RecoveredEnd},
     context::TornTail,
     io_failure::{is_damage, is_full},
     recorder::{Evidence, ahead},
@@ -79,7 +79,7 @@ pub struct Rules {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Repair {
     /// The recording id.
-    pub recording_id: i64,
+    pub(crate) recording_id: i64,
     /// The new stop position.
     pub stop: i64,
     /// The location from which the last segment file was zeroed, or `None` if it was unchanged.

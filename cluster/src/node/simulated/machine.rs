@@ -5,7 +5,7 @@ use std::{convert::identity, path::Path};
 
 use taranis_runtime::{
     agent::Agent,
-    halt::Halt,
+    halt::{Halt, HaltSetup as _},
     heartbeat::{HeartbeatAgent, Heartbeats},
     invoker::Invoker,
     mem::dir_lock::{Owner, Predecessors},
