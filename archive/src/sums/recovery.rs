@@ -238,6 +238,8 @@ pub(crate) struct Crash<'a> {
     pub(crate) has_unchecked_part: bool,
     /// Whether the data is noted as [`UNVERIFIED`].
     pub(crate) is_unverified: bool,
+    /// Whether each start computes them, so that they can stay missing until the data matches the summary.
+    pub(crate) is_repeated: bool,
 }
 
 /// Makes the entries of a range cover it exactly. The recording stops at the range's end. The entries
@@ -266,7 +268,7 @@ pub(crate) fn complete(
             changes
                 .entry(recording.segment_of(sector.position))
                 .or_default()
-                .push((sector.position, new, sector.is_short));
+                .push((sector.position, new));
         } else if changes.is_empty() {
             sum_before_changes = crc_sum;
         }
@@ -278,6 +280,9 @@ pub(crate) fn complete(
         unless_full(UNVERIFIED.create(disk, directory, recording, [first]))?;
     }
     let has_damage = crash.unstored.is_some_and(|it| it.crc_sum != crc_sum);
+    if has_damage && crash.is_repeated {
+        return Ok(None);
+    }
     if !has_damage && !follows_an_entry(disk, directory, recording, first)? {
         let sum = crc_sum.wrapping_sub(sum_before_changes);
         let numbers = [first, sum.into(), crash.is_adopted.into()];
@@ -298,12 +303,12 @@ pub(crate) fn complete(
             }
         };
         let mut words = stored.unwrap_or_else(|| sectors(whole).map(unchecked).collect());
-        for &(at, entry, is_short) in &entries {
+        for &(at, entry) in &entries {
             let crc = match crash.recent.saved(at) {
                 _ if !has_damage || crash.recent.confirms(at, entry.crc) => entry.crc,
-                // The file may return, and its bytes then match again.
-                Some(saved) if is_short => saved,
-                _ => entry.crc ^ 1,
+                // The right segment file may return, and its bytes then match again.
+                Some(saved) => saved,
+                None => entry.crc ^ 1,
             };
             words[((at - segment.base) / SECTOR) as usize] = Entry {
                 crc,
@@ -373,6 +378,7 @@ pub(crate) fn complete_again(
             is_adopted: is_adopted == 1,
             has_unchecked_part: false,
             is_unverified: false,
+            is_repeated: true,
         };
         if has_files {
             complete(disk, directory, recording, range, crash)?;

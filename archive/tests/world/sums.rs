@@ -478,6 +478,26 @@ fn a_checksum_file_that_returns_gets_the_entries_that_recovery_has_computed_mean
 }
 
 #[test]
+fn a_segment_file_that_was_outdated_at_a_recovery_is_sound_when_it_returns() {
+    let mut world = World::new(1).with_checksums(true);
+    let (mut publication, ..) = world.record();
+    world.fill(&mut publication, &[992; 4]);
+    world.run_for(300 * MS);
+    let path = world.archive_file("0-0.rec");
+    let older = world.read(&path);
+    let end = world.fill(&mut publication, &[992; 2])[1];
+    world.until_recorded(0, end);
+    world.kill_archive_after(0);
+    let own = world.read(&path);
+    for (file, is_sound) in [(older, false), (own, true)] {
+        world.put_file(&path, &file);
+        world.start_archive();
+        assert_eq!(world.replay_to(end).is_ok(), is_sound);
+        world.stop_archive_after(0);
+    }
+}
+
+#[test]
 fn an_old_recording_expects_checksum_files_once_its_old_segments_are_purged() {
     let mut world = World::new(1);
     let old = world.append(None, &[992; 64]);

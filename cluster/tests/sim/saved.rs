@@ -79,6 +79,7 @@ plans! {
     new_disk_before_an_identity,
     old_messages_depose_no_leader,
     older_checksum_files_return,
+    older_segments_of_a_backup,
     output_alias_is_restored,
     power_cut_during_a_truncation,
     queries_follow_a_name,

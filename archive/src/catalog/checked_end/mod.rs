@@ -84,6 +84,7 @@ impl CheckedEnd {
             is_adopted: self.is_rest_suspect,
             has_unchecked_part: coverage != Coverage::Whole,
             is_unverified: may_be_log && self.unstored.is_none(),
+            is_repeated: false,
         };
         recovery::complete(disk, directory, recording, range, crash)
     }
