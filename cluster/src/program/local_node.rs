@@ -13,10 +13,7 @@ use taranis_runtime::{
     clock::Now,
     config::system_variables,
     io::permissions::open_or_create,
-    mem::{
-        RegionMapper,
-        counters::{CountersAccess as _, CountersReader},
-    },
+    mem::{RegionMapper, counters::CountersReader},
     signals::{end_with_this_thread, terminate},
 };
 

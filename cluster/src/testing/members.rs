@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use taranis_runtime::{
-    mem::counters::{CountersReader, ReadableCounter},
+    mem::counters::{CountersAccess as _, CountersReader, ReadableCounter},
     sim::{HostId, Settings, Simulation},
 };
 use taranis_transport::counters::type_id;
