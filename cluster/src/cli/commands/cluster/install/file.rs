@@ -22,6 +22,9 @@ use crate::{
     node::{NodeError, settings::config_dir::PACKAGED_SETTINGS},
 };
 
+/// The length of the largest program, which may have debug information.
+const PROGRAM_MAX: u64 = 4 << 30;
+
 /// The id of the user who runs the units.
 pub(super) type Owner = u32;
 
@@ -50,6 +53,10 @@ pub(super) struct StagedFile<'a> {
 impl InstalledFile {
     /// Reads a file that only the units' user may read.
     pub(super) fn private(source: &Path, path: PathBuf) -> Result<Self, NodeError> {
+        Self::read(source, path, SMALL_FILE_MAX)
+    }
+
+    fn read(source: &Path, path: PathBuf, limit: u64) -> Result<Self, NodeError> {
         if !fs::metadata(source).map_err(system(source))?.is_file() {
             return Err(refused(format!(
                 "{} cannot be installed; expected a regular file",
@@ -58,16 +65,14 @@ impl InstalledFile {
         }
         Ok(Self {
             path,
-            content: read_at_most(source, SMALL_FILE_MAX)
-                .map_err(system(source))?
-                .into(),
+            content: read_at_most(source, limit).map_err(system(source))?.into(),
             is_program: false,
         })
     }
 
     /// Reads a program, which everybody may run and only root may change.
     pub(super) fn program(source: &Path, path: PathBuf) -> Result<Self, NodeError> {
-        let file = Self::private(source, path)?;
+        let file = Self::read(source, path, PROGRAM_MAX)?;
         if !file.content.starts_with(b"\x7fELF") && !file.content.starts_with(b"#!") {
             return Err(refused(format!(
                 "--program {} is not a program for Linux; expected an ELF file or a script",
@@ -87,6 +92,7 @@ impl InstalledFile {
             Ok(present) if present == self.content => Ok(Change::None),
             Ok(present) if *present == PACKAGED_SETTINGS.as_bytes() => Ok(Change::Add),
             Ok(_) => Ok(Change::Replace),
+            Err(error) if error.kind() == ErrorKind::FileTooLarge => Ok(Change::Replace),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Change::Add),
             Err(error) => Err(system(&self.path)(error)),
         }

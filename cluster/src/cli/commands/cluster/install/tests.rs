@@ -125,6 +125,17 @@ fn a_different_file_is_replaced_only_on_request_and_is_kept() {
 }
 
 #[test]
+fn a_large_program_is_installed_and_replaced_by_a_smaller_one() {
+    let mut machine = Machine::new();
+    machine.flags.replace = true;
+    for length in [30 << 20, 20 << 20, 10] {
+        machine.write("kv", &"#!".repeat(length / 2));
+        assert!(machine.install().unwrap());
+        assert_eq!(machine.installed()["kv"].1.len(), length);
+    }
+}
+
+#[test]
 fn repeated_replacements_keep_every_earlier_file() {
     let mut machine = Machine::new();
     machine.flags.replace = true;
