@@ -139,7 +139,16 @@ impl Links {
     fn learn_members(&mut self) {
         let report = if self.knows_members() {
             let of_members = self.member_ids().filter_map(|id| self.index_of(id));
-            let reports = of_members.filter_map(|index| self.links[index].report());
+            let mut reports: Vec<_> = of_members
+                .filter_map(|it| self.links[it].report())
+                .collect();
+            // Nodes that wait to be added list only their own settings, which may lack the leader.
+            let is_in_cluster = |it: &Report<'_>| it.roster_version > 0 || it.commit_position > 0;
+            if self.freshness.roster_version == 0 && !reports.iter().any(is_in_cluster) {
+                reports = self.links.iter().filter_map(Link::report).collect();
+                reports.retain(|it| Some(it.cluster_id) == self.context.cluster_id);
+            }
+            let reports = reports.into_iter();
             let newest = (reports.filter(|it| it.roster_version > 0)).max_by_key(freshness);
             newest.filter(|it| freshness(it) >= self.freshness)
         } else {
