@@ -118,7 +118,9 @@ impl Safeguards {
             (self.omissions).show(state, "the replayed state", &Verdict::Equal);
         }
         let verdict = match self.has_other_hash_than_a_member(state, service) {
-            true => Verdict::not_checked("a member runs 0.1.6, which has another digest"),
+            true => {
+                Verdict::not_checked("a member runs an earlier release, which has another digest")
+            }
             false => Verdict::Equal,
         };
         (self.omissions).show(state, "the other members' state", &verdict);

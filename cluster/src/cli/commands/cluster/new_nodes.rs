@@ -104,8 +104,8 @@ fn outline(member: &Member) -> String {
     let (id, entry) = (member.id, Members::new(vec![member.clone()]));
     let entry = entry.map(|it| it.to_string()).unwrap_or_default();
     format!(
-        "Member {id} needs another member's settings, including [admin] and [encryption], with \
-         these changes:\n  \
+        "If member {id} is not set up yet, it needs another member's settings, including [admin] and \
+         [encryption], with these changes:\n  \
          [cluster]\n  member_id = {id}\n  members = \"{entry}\"\n  \
          [membership]\n  mode = \"roster\"\n\
          With encryption, it needs its own key, which all members and clients must trust. \

@@ -91,7 +91,7 @@ impl Comparison<'_> {
                 Verdict::Different { .. } if self.may_be_aliases(ids) => {
                     push_parts([one, other], &path, &mut queue);
                     Verdict::not_checked(format_args!(
-                        "release 0.1.5 does not tell the aliases of `{path}` from its variants"
+                        "the stored format does not tell the aliases of `{path}` from its variants"
                     ))
                 }
                 verdict => verdict,

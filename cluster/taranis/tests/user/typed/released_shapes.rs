@@ -96,7 +96,7 @@ fn the_same_types_never_differ_from_their_released_shapes() {
     assert!(list.ends_with("is not traced in the data"), "{list}");
     assert_eq!(
         stored::<Of<Side<u8>>>(SIDE),
-        "not checked, because release 0.1.5 does not tell the aliases of `Request` from its variants"
+        "not checked, because the stored format does not tell the aliases of `Request` from its variants"
     );
 }
 
