@@ -2,7 +2,7 @@
 
 SBE_TOOL=uk.co.real-logic:sbe-tool:1.38.1
 AGRONA=org.agrona:agrona:2.6.0
-OLDEST_AERON=$(sed -n 's/^pub const AERON_VERSION: &str = "\(.*\)";$/\1/p' runtime/src/testing/peer/installation.rs)
+OLDEST_AERON=$(sed -n 's/^pub(crate) const AERON_VERSION: &str = "\(.*\)";$/\1/p' runtime/src/testing/peer/installation.rs)
 
 # Installs Debian packages for the commands that are missing. Each argument is COMMAND:PACKAGE.
 require_commands() {
