@@ -41,8 +41,8 @@
 //!
 //! An application implements [`ClusteredService`](service::ClusteredService), so start there. The
 //! function [`node::run_member`] runs the service as a cluster member, and [`client`] connects to
-//! the cluster. To study the consensus protocol, read [`rules`], then [`protocol`],
-//! `term_history` and [`module`].
+//! the cluster. To study the consensus protocol, read `rules`, `protocol` and `term_history` in
+//! [`consensus`], and then [`module`].
 //!
 //! ```no_run
 //! use taranis_cluster::{
@@ -81,11 +81,11 @@
 #![forbid(unsafe_code)]
 
 pub mod admin;
-mod archive_ops;
+pub mod archive_ops;
 pub mod backup;
 pub mod cli;
 pub mod client;
-mod consensus;
+pub mod consensus;
 #[cfg(feature = "cli")]
 pub mod demo;
 #[cfg(feature = "cli")]
@@ -98,19 +98,10 @@ pub mod replay;
 pub mod service;
 #[cfg(feature = "cli")]
 pub mod sim;
-mod storage;
+pub mod storage;
 #[cfg(test)]
 mod test_driver;
 pub mod testing;
-
-pub use archive_ops::snapshot;
-pub use consensus::{
-    codecs, diverged, evidence, members, output, proposed, protocol, quorum, recorded, rules,
-    term_history,
-};
-#[cfg(feature = "main")]
-pub use program::Program;
-pub use storage::{mark, recording_log};
 
 /// The `tracing` target for events that are not errors but that an operator should see, such as a
 /// change of leader, a wait for another member, or a retry. Its events have the level `info`.

@@ -43,6 +43,7 @@ use site::{Membership, Site};
 use taranis_cluster::{
     admin::output::write_and_flush, demo::auction::Auction, service::ClusteredService,
 };
+use tracing_subscriber::filter::LevelFilter;
 
 use crate::error::BenchError;
 
@@ -67,12 +68,7 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
     let arguments = arguments.iter().filter(|it| !it.starts_with(SET));
     let arguments: Vec<_> = arguments.map(String::as_str).collect();
     let refused = || unknown(part, &arguments);
-    if matches!(part, "archive" | "keeper") {
-        // The parent process shows these warnings if a measurement fails.
-        let log = tracing_subscriber::fmt().with_writer(io::stderr);
-        log.with_max_level(tracing_subscriber::filter::LevelFilter::WARN)
-            .init();
-    }
+    start_log(part);
     match (part, &arguments[..]) {
         ("driver", [aeron_dir]) => servers::driver(&site(aeron_dir, aeron_dir)),
         ("client", [aeron_dir]) => client::client(&site(aeron_dir, aeron_dir)),
@@ -115,6 +111,17 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
         ("bare-synced", folders @ [_, ..]) => bare::synced(folders),
         _ => Err(refused()),
     }
+}
+
+/// Logs to standard error, which the parent process shows if a measurement fails. A steady cluster logs nothing.
+fn start_log(part: &str) {
+    let level = match part {
+        "archive" | "keeper" => LevelFilter::WARN,
+        "node" | "auction-node" | "store-node" => LevelFilter::INFO,
+        _ => return,
+    };
+    let log = tracing_subscriber::fmt().with_writer(io::stderr);
+    log.with_max_level(level).init();
 }
 
 fn unknown(part: &str, arguments: &[&str]) -> BenchError {

@@ -1,8 +1,6 @@
 //! The server processes of a comparison: a Taranis driver, archive or cluster node, and the offline
 //! replay of a node. Each runs until its standard input closes.
 
-use std::io;
-
 use taranis_cluster::{
     cli::echo::Echo,
     node::{NodeBuilder, NodeSettings},
@@ -51,8 +49,6 @@ pub(super) fn node(
     membership: site::Membership<'_>,
     service: Box<dyn ClusteredService>,
 ) -> Result<(), BenchError> {
-    // The parent process shows this log if a measurement fails. A steady cluster logs nothing.
-    tracing_subscriber::fmt().with_writer(io::stderr).init();
     let mut settings = site.settings(&site::node(&site.aeron_dir, &site.disk, membership))?;
     run(member(&mut settings, service)?, &settings)
 }

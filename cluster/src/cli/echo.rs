@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Echo;
 
 impl ClusteredService for Echo {
-    fn __is_example(&self) -> bool {
+    fn is_built_in(&self) -> bool {
         true
     }
 

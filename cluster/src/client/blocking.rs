@@ -30,9 +30,8 @@ const DRIVER_CHECK_NS: i64 = 100_000_000;
 /// its session.
 ///
 /// ```no_run
-/// use taranis_cluster::client::{ClusterContext, BlockingClient};
-/// use taranis_transport::client::Context;
-///
+/// # use taranis_cluster::client::{ClusterContext, BlockingClient};
+/// # use taranis_transport::client::Context;
 /// let (driver, members) = (Context::new("/dev/shm/aeron-me"), "0=localhost:9002");
 /// let mut cluster = BlockingClient::connect(driver, ClusterContext::new(members))?;
 /// let length = cluster.request(b"colour")?.len();

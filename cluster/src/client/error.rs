@@ -202,7 +202,7 @@ pub enum ClusterError {
     NotTaken(Refused),
     /// The cluster sent a malformed message.
     #[error("the cluster sent a malformed message: {0}")]
-    Malformed(#[from] Malformed),
+    Malformed(#[source] Box<dyn Error + Send + Sync>),
     /// Another process has resumed this client's caller. This client has ended.
     #[error("another process has resumed this client's caller, so this client sends nothing more")]
     Superseded,
@@ -243,6 +243,12 @@ pub enum ClusterError {
     /// A typed message cannot be encoded or decoded.
     #[error("{0}")]
     Codec(Box<dyn Error + Send + Sync>),
+}
+
+impl From<Malformed> for ClusterError {
+    fn from(error: Malformed) -> Self {
+        Self::Malformed(Box::new(error))
+    }
 }
 
 impl ClusterError {

@@ -7,16 +7,16 @@
 /// startup.
 ///
 /// ```
-/// # use taranis_cluster::{protocol::{UnsentMessage, Message}, proposed::TermProposed};
+/// # use taranis_cluster::consensus::{protocol::{UnsentMessage, Message}, proposed::TermProposed};
 /// fn ask(draft: UnsentMessage, proof: TermProposed) -> Option<Message> { draft.seal(proof) }
 /// ```
 /// Code outside this crate cannot create the proof from a plain number:
 /// ```compile_fail
-/// # use taranis_cluster::{protocol::{UnsentMessage, Message}, proposed::TermProposed};
+/// # use taranis_cluster::consensus::{protocol::{UnsentMessage, Message}, proposed::TermProposed};
 /// fn ask(draft: UnsentMessage, term: i64) -> Option<Message> { draft.seal(TermProposed(term)) }
 /// ```
 /// ```compile_fail
-/// # use taranis_cluster::{protocol::{UnsentMessage, Message}, proposed::TermProposed};
+/// # use taranis_cluster::consensus::{protocol::{UnsentMessage, Message}, proposed::TermProposed};
 /// fn ask(draft: UnsentMessage, term: i64) -> Option<Message> { draft.seal(TermProposed::completed(term)) }
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -19,16 +19,16 @@ use super::{
 /// comes from the single reader of the commit counter.
 ///
 /// ```
-/// # use taranis_cluster::{protocol::Effect, quorum::{Committed, Quorum}};
+/// # use taranis_cluster::consensus::{protocol::Effect, quorum::{Committed, Quorum}};
 /// fn answer(quorum: &Quorum) -> Option<Effect> { quorum.committed().map(Effect::Commit) }
 /// ```
 /// Code outside this crate cannot create the proof from a plain number:
 /// ```compile_fail
-/// # use taranis_cluster::{protocol::Effect, quorum::{Committed, Quorum}};
+/// # use taranis_cluster::consensus::{protocol::Effect, quorum::{Committed, Quorum}};
 /// fn answer(position: i64) -> Effect { Effect::Commit(Committed(position)) }
 /// ```
 /// ```compile_fail
-/// # use taranis_cluster::{protocol::Effect, quorum::{Committed, Quorum}};
+/// # use taranis_cluster::consensus::{protocol::Effect, quorum::{Committed, Quorum}};
 /// fn answer(position: i64) -> Effect { Effect::Commit(Committed::read_by_service(position)) }
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,18 +8,18 @@
 /// or stop position.
 ///
 /// ```
-/// # use taranis_cluster::recorded::Recorded;
+/// # use taranis_cluster::consensus::recorded::Recorded;
 /// # fn acknowledge(proof: Recorded) -> i64 { proof.position() }
 /// acknowledge(Recorded::NOTHING);
 /// ```
 /// Code outside this crate cannot create the proof from a plain number:
 /// ```compile_fail
-/// # use taranis_cluster::recorded::Recorded;
+/// # use taranis_cluster::consensus::recorded::Recorded;
 /// # fn acknowledge(proof: Recorded) -> i64 { proof.position() }
 /// acknowledge(Recorded(0));
 /// ```
 /// ```compile_fail
-/// # use taranis_cluster::recorded::Recorded;
+/// # use taranis_cluster::consensus::recorded::Recorded;
 /// # fn acknowledge(proof: Recorded) -> i64 { proof.position() }
 /// acknowledge(Recorded::completed(0));
 /// ```

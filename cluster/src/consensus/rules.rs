@@ -31,16 +31,6 @@ impl Rules {
             Self::Mixed | Self::Strict => true,
         }
     }
-
-    /// Returns permission to report a term that is only in memory, as Aeron's followers do. Returns
-    /// `None` under the stricter rules.
-    #[must_use]
-    pub const fn from_memory(self) -> Option<FromMemory> {
-        match self {
-            Self::Aeron => Some(FromMemory(())),
-            Self::Mixed | Self::Strict => None,
-        }
-    }
 }
 
 impl Setting for Rules {
@@ -73,3 +63,14 @@ pub struct FromMemory(());
 pub const PROTOCOL_JAVA: i32 = 65_536;
 /// The `protocolVersion` of a member that follows the stricter rules of §19.4 (1.0.1).
 pub const PROTOCOL_TARANIS: i32 = 65_537;
+
+impl FromMemory {
+    /// Returns permission to report a term that is only in memory, as Aeron's followers do. Returns
+    /// `None` under the stricter rules.
+    pub(crate) const fn under(rules: Rules) -> Option<Self> {
+        match rules {
+            Rules::Aeron => Some(Self(())),
+            Rules::Mixed | Rules::Strict => None,
+        }
+    }
+}

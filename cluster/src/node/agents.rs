@@ -37,7 +37,7 @@ use crate::{
     backup::ClusterBackup,
     consensus::codecs::mark::ClusterComponentType,
     module::{ConsensusModule, Departure, Embedding, ModuleError, ModuleFiles, SingleRead},
-    service::{ClusteredService, ServiceContainer, ServiceContext},
+    service::{ClusteredService, ServiceContainer, ServiceContext, mark_spec},
     storage::{
         identity_files::{self, IdentityFiles},
         mark::{ClusterMark, MarkSpec, NONE},
@@ -310,11 +310,11 @@ pub(crate) fn service(
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let (settings, environment) = (start.settings, start.environment);
     let (client_role, role) = service_roles(context.service_id);
-    let spec = context.mark(&settings.aeron_dir());
+    let spec = mark_spec(&context, &settings.aeron_dir());
     let owners = (environment.me, start.before);
     let page_size = aeron.file_page_size();
     let mut mark = ClusterMark::create(&spec, page_size, &*environment.names, owners)?;
-    if !service.__is_example() {
+    if !service.is_built_in() {
         mark.set_own_service();
     }
     let relay = mark.relay();

@@ -129,20 +129,6 @@ impl NodeBuilder {
         builder
     }
 
-    /// Creates a builder for a complete cluster member: a driver, an archive, a consensus module
-    /// and `service`. It also installs the signal handlers. [`run_member`](super::run_member)
-    /// also restarts the member after a snapshot install.
-    ///
-    /// # Errors
-    /// The errors of [`NodeSettings::check`], of [`Self::new`], and of adding each component.
-    pub fn for_member(
-        settings: &NodeSettings,
-        service: impl ClusteredService + 'static,
-    ) -> Result<Self, NodeError> {
-        settings.check(ProcessRole::Node)?;
-        Self::new()?.with_member(settings, service)
-    }
-
     /// Adds a complete cluster member: a driver, an archive, a consensus module and `service`.
     ///
     /// # Errors
@@ -335,8 +321,7 @@ impl NodeBuilder {
     ///
     /// ```no_run
     /// # use taranis_cluster::node::NodeBuilder;
-    /// use taranis_transport::security::{Authenticator, AccessControl, Verdict};
-    ///
+    /// # use taranis_transport::security::{Authenticator, AccessControl, Verdict};
     /// /// Accepts clients that know the password.
     /// #[derive(Default)]
     /// struct Word(Vec<i64>);
@@ -578,7 +563,7 @@ impl NodeBuilder {
         service: Box<dyn ClusteredService>,
         before: Predecessors,
     ) -> Result<(), NodeError> {
-        if !service.__is_example() {
+        if !service.is_built_in() {
             self.placements
                 .add_service(service_roles(context.service_id).1);
         }

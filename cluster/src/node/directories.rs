@@ -73,7 +73,10 @@ pub(super) fn hold(
     let made = environment.disk.create_directory(directory);
     made.map_err(refused)?;
     match (environment.lock)(directory, lock_name, environment.me) {
-        Err(NodeError::Lock(LockError::Io { source, .. })) => Err(refused(source)),
+        Err(NodeError::Lock(cause)) => match cause.downcast_ref() {
+            Some(LockError::Io { source, .. }) => Err(unusable(key, directory, source)),
+            _ => Err(NodeError::Lock(cause)),
+        },
         locked => locked,
     }
 }
@@ -134,6 +137,6 @@ pub(super) fn lock(directory: &Path, name: &str, me: Owner) -> Result<LockedDire
                 |holder| format!("pid {}", holder.pid),
             ),
         }),
-        Err(source) => Err(NodeError::Lock(source)),
+        Err(source) => Err(NodeError::Lock(source.into())),
     }
 }

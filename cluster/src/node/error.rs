@@ -1,11 +1,9 @@
 //! The error type for a process that fails to start or that stops because of a fault.
 
-use std::{io, path::PathBuf};
+use std::{error::Error, io, path::PathBuf};
 
 use taranis_archive::conductor::SetupError;
-use taranis_runtime::{
-    config::ConfigError, io::uring::RingRefused, layout::LayoutError, mem::dir_lock::LockError,
-};
+use taranis_runtime::{config::ConfigError, io::uring::RingRefused, layout::LayoutError};
 use taranis_transport::{
     client::ClientError,
     driver::{StartError, directory::DirectoryError},
@@ -31,10 +29,10 @@ pub enum NodeError {
     Settings(Vec<ConfigError>),
     /// The thread layout is invalid, or does not fit the machine.
     #[error("{}", lines(.0))]
-    Layout(Vec<LayoutError>),
+    Layout(Vec<Box<dyn Error + Send + Sync>>),
     /// The driver's directory could not be prepared or removed.
     #[error(transparent)]
-    Directory(#[from] DirectoryError),
+    Directory(Box<dyn Error + Send + Sync>),
     /// A directory is in use by a running process.
     #[error("{}: in use by {by}; stop that process or use another directory", directory.display())]
     InUse {
@@ -45,34 +43,34 @@ pub enum NodeError {
     },
     /// A directory could not be locked.
     #[error(transparent)]
-    Lock(LockError),
+    Lock(Box<dyn Error + Send + Sync>),
     /// The archive could not be opened.
     #[error(transparent)]
-    Archive(#[from] SetupError),
+    Archive(Box<dyn Error + Send + Sync>),
     /// A component's Aeron client failed to connect to the driver.
     #[error(transparent)]
     Client(#[from] ClientError),
     /// The consensus module failed to start.
     #[error(transparent)]
-    Module(#[from] ModuleError),
+    Module(Box<dyn Error + Send + Sync>),
     /// The cluster backup failed to start.
     #[error(transparent)]
-    Backup(#[from] BackupError),
+    Backup(Box<dyn Error + Send + Sync>),
     /// The service container failed to start.
     #[error(transparent)]
-    Service(#[from] ContainerError),
+    Service(Box<dyn Error + Send + Sync>),
     /// The mark file of the consensus module, the backup or a service could not be created.
     #[error(transparent)]
-    Mark(#[from] ClusterMarkError),
+    Mark(Box<dyn Error + Send + Sync>),
     /// The media driver failed to start.
     #[error(transparent)]
-    Driver(#[from] StartError),
+    Driver(Box<dyn Error + Send + Sync>),
     /// The settings require `io_uring`, but the kernel does not provide it.
     #[error(transparent)]
-    Ring(#[from] RingRefused),
+    Ring(Box<dyn Error + Send + Sync>),
     /// The driver's counters could not be read.
     #[error(transparent)]
-    Stat(#[from] StatError),
+    Stat(Box<dyn Error + Send + Sync>),
     /// An admin command failed.
     #[error(transparent)]
     Operator(#[from] OperatorError),
@@ -97,7 +95,34 @@ pub enum NodeError {
     },
 }
 
+/// Converts the errors of the components, whose types are no part of the API, to their variants.
+macro_rules! boxed_causes {
+    ($($variant:ident($cause:ty)),* $(,)?) => {$(
+        impl From<$cause> for NodeError {
+            fn from(cause: $cause) -> Self {
+                Self::$variant(Box::new(cause))
+            }
+        }
+    )*};
+}
+
+boxed_causes! {
+    Directory(DirectoryError),
+    Archive(SetupError),
+    Module(ModuleError),
+    Backup(BackupError),
+    Service(ContainerError),
+    Mark(ClusterMarkError),
+    Driver(StartError),
+    Ring(RingRefused),
+    Stat(StatError),
+}
+
 impl NodeError {
+    pub(super) fn layout(misfits: Vec<LayoutError>) -> Self {
+        Self::Layout(misfits.into_iter().map(Into::into).collect())
+    }
+
     pub(crate) fn contradiction(text: String) -> Self {
         Self::invalid(ConfigError::Contradiction(text))
     }
@@ -123,10 +148,11 @@ impl NodeError {
     /// Returns whether the cause is invalid configuration (flags, files or environment variables),
     /// rather than the machine or a peer.
     pub fn is_config_error(&self) -> bool {
-        matches!(
-            self,
-            Self::Settings(_) | Self::Layout(_) | Self::Driver(StartError::Settings(_))
-        )
+        match self {
+            Self::Settings(_) | Self::Layout(_) => true,
+            Self::Driver(cause) => matches!(cause.downcast_ref(), Some(StartError::Settings(_))),
+            _ => false,
+        }
     }
 
     /// Adds the name of the setting to a driver's complaint about one of this node's endpoints.

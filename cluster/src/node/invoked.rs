@@ -176,12 +176,6 @@ impl Invoked {
         self.running.is_ending() && !self.running.awaits_clients()
     }
 
-    /// Returns the name of the invoked agents' I/O backend, and counts of the I/O that they have
-    /// performed. Returns `None` before the first duty cycle and after the agents have stopped.
-    pub fn io_work(&self) -> Option<(&'static str, IoWork)> {
-        self.invoker.io_work()
-    }
-
     /// Returns the error or request that stops the node, or `None` while the node runs normally.
     pub fn reason(&self) -> Option<HaltReason> {
         self.running.reason()
@@ -214,6 +208,12 @@ impl Invoked {
     }
 }
 
+/// Returns the name of the invoked agents' I/O backend, and counts of the I/O that they have
+/// performed. Returns `None` before the first duty cycle and after the agents have stopped.
+pub fn io_work(node: &Invoked) -> Option<(&'static str, IoWork)> {
+    node.invoker.io_work()
+}
+
 /// Removes and returns the agents with the given roles, preserving their order.
 pub(super) fn take(agents: &mut Agents, roles: &[&str]) -> Result<Agents, NodeError> {
     let known: Vec<_> = agents.iter().map(|(role, _)| *role).collect();
@@ -228,7 +228,7 @@ pub(super) fn take(agents: &mut Agents, roles: &[&str]) -> Result<Agents, NodeEr
         })
         .collect();
     if !errors.is_empty() {
-        return Err(NodeError::Layout(errors));
+        return Err(NodeError::layout(errors));
     }
     let is_named = |role: &str| roles.iter().any(|entry| matches_role(entry, role));
     // Left behind, the admin agent would get a thread of its own on the consensus module's core.

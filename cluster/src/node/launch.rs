@@ -128,9 +128,8 @@ impl NodeBuilder {
     /// has no effect.
     ///
     /// ```no_run
-    /// use taranis_cluster::node::{NodeSettings, NodeBuilder};
-    /// use taranis_runtime::{config::system_environment, invoker::CycleStatus};
-    ///
+    /// # use taranis_cluster::node::{NodeSettings, NodeBuilder};
+    /// # use taranis_runtime::{config::system_environment, invoker::CycleStatus};
     /// # fn my_own_work() -> usize { 0 }
     /// let settings = NodeSettings::load(&["node.toml".into()], system_environment, &[])?;
     /// let mut builder = NodeBuilder::new()?;

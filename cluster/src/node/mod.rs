@@ -52,7 +52,7 @@ pub use application::{AgentThread, MemberStatus};
 pub use builder::NodeBuilder;
 pub(crate) use encryption::{encrypt_for_members, of_driver as encryption_of_driver};
 pub use error::NodeError;
-pub use invoked::Invoked;
+pub use invoked::{Invoked, io_work};
 pub use metrics::metrics_of;
 pub use run::{Running, needs_restart, off_pinned_cores};
 pub use settings::aeron_forms::IdleArgs;

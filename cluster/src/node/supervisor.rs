@@ -1,7 +1,5 @@
 //! Runs nodes until they are told to stop, and starts them again after a snapshot install.
 
-use std::{panic, thread};
-
 use taranis_runtime::{
     halt::{Halt, HaltReason},
     signals::{SignalAgent, Signals},
@@ -26,9 +24,12 @@ use crate::{module::NEEDS_CHECK, service::ClusteredService};
 /// Fails if the member cannot start, or if an error stops it.
 pub fn run_member<S: ClusteredService + 'static>(
     settings: &NodeSettings,
-    make_service: impl FnMut() -> S,
+    mut make_service: impl FnMut() -> S,
 ) -> Result<HaltReason, NodeError> {
-    Supervisor::new()?.run_member(settings, make_service)
+    Supervisor::new()?.run(|builder| {
+        let builder = builder.with_member(settings, make_service())?;
+        builder.run(&settings.process)?.wait()
+    })
 }
 
 /// Runs nodes until they are told to stop, and starts each again after a snapshot install.
@@ -66,50 +67,6 @@ impl Supervisor {
     /// call this.
     pub fn stop(&self, why: &str) {
         self.halt.request(BY_PROGRAM, why);
-    }
-
-    /// Runs a complete member, as [`run_member`] does.
-    ///
-    /// # Errors
-    /// Fails if the member cannot start, or if an error stops it.
-    pub fn run_member<S: ClusteredService + 'static>(
-        &self,
-        settings: &NodeSettings,
-        mut make_service: impl FnMut() -> S,
-    ) -> Result<HaltReason, NodeError> {
-        self.run(|builder| {
-            let builder = builder.with_member(settings, make_service())?;
-            builder.run(&settings.process)?.wait()
-        })
-    }
-
-    /// Runs one member for each of `members` in this process, until all have stopped. Returns their
-    /// reasons in the same order. Each member needs its own directories.
-    ///
-    /// # Errors
-    /// If a member cannot start or an error stops it, the others are stopped too, and the error of
-    /// the first such member in the list is returned.
-    pub fn run_members<S: ClusteredService + 'static>(
-        &self,
-        members: &[NodeSettings],
-        make_service: impl Fn() -> S + Sync,
-    ) -> Result<Vec<HaltReason>, NodeError> {
-        let run = |settings| {
-            let run = panic::AssertUnwindSafe(|| self.run_member(settings, &make_service));
-            let ended = panic::catch_unwind(run);
-            if !matches!(ended, Ok(Ok(_))) {
-                self.stop("another member in this process has failed");
-            }
-            ended.unwrap_or_else(|payload| panic::resume_unwind(payload))
-        };
-        thread::scope(|scope| {
-            let spawn = |settings| scope.spawn(move || run(settings));
-            let threads: Vec<_> = members.iter().map(spawn).collect();
-            let ended = threads.into_iter().map(thread::ScopedJoinHandle::join);
-            ended
-                .map(|it| it.unwrap_or_else(|payload| panic::resume_unwind(payload)))
-                .collect()
-        })
     }
 
     /// Runs any node. `run_once` receives an empty builder, adds the components, runs them, and

@@ -52,7 +52,7 @@ type Loop<'a> = Box<dyn FnMut(NodeBuilder, &NodeSettings) -> Result<HaltReason, 
 /// | `replay` | Runs the service over a recorded log, and prints what it does. |
 ///
 /// ```no_run
-/// # use taranis_cluster::{Program, demo::auction::Auction};
+/// # use taranis_cluster::{program::Program, demo::auction::Auction};
 /// fn main() -> std::process::ExitCode {
 ///     Program::new(Auction::new).run(std::env::args_os())
 /// }

@@ -17,7 +17,7 @@ use crate::{
     replay::{Event, EventKind, RecordedLog, Replay, text::describe},
     service::{
         ClusteredService, Output,
-        typed::{MessageKind, TypedService},
+        typed::{MessageKind, TypedService, types_of},
     },
 };
 
@@ -93,7 +93,7 @@ fn print_steps(
         && let Some(step) = replay.step()?
     {
         let (event, outputs) = (step.event.clone(), step.outputs.to_vec());
-        let typed = replay.service().__typed(replay.version());
+        let typed = types_of(replay.service(), replay.version());
         let text = typed.and_then(|it| named_event(it, &event));
         let text = text.unwrap_or_else(|| event.to_string());
         printed = writeln!(out, "{:>12}  {text}", event.position).and_then(|()| {
@@ -104,7 +104,7 @@ fn print_steps(
             sent.try_for_each(|text| writeln!(out, "{:14}  sends {text}", ""))
         });
     }
-    let digest = match replay.service().__typed(replay.version()) {
+    let digest = match types_of(replay.service(), replay.version()) {
         Some(typed) => typed.hash(usize::MAX).and_then(|it| Some(it.ok()?.value)),
         None => replay.service().digest(),
     };

@@ -5,7 +5,10 @@ use std::fmt;
 use super::{Event, EventKind, Output, RecordedLog, Replay, ReplayError};
 use crate::{
     replay::text::describe,
-    service::{ClusteredService, typed::SMALL_STATE},
+    service::{
+        ClusteredService,
+        typed::{SMALL_STATE, types_of},
+    },
 };
 
 /// The first event after which two builds are found to differ. The arrays have the old build's value first.
@@ -127,7 +130,7 @@ impl States {
         position: i64,
     ) -> ([Option<u64>; 2], Option<bool>) {
         let (version, old, new) = (old.container.version(), &old.service, &new.service);
-        let digests = match old.__typed(version).zip(new.__typed(version)) {
+        let digests = match types_of(old, version).zip(types_of(new, version)) {
             Some((old, new)) => {
                 let hashes = [old, new].map(|it| it.hash(usize::MAX)?.ok());
                 self.length = hashes[0].map_or(self.length, |it| it.length);

@@ -9,7 +9,7 @@ use super::{
     queries::api::{Query, QueryError},
     session::ClientSession,
     snapshot::{Snapshot, SnapshotReader, SnapshotWriter},
-    typed::TypedService,
+    typed::ServiceTypes,
 };
 use crate::consensus::codecs::{CloseReason, log::NewLeadershipTermEvent};
 
@@ -243,13 +243,13 @@ pub trait ClusteredService: Send {
         None
     }
 
-    /// Returns whether this is one of the services of `taranis node`. Do not override it.
-    fn __is_example(&self) -> bool {
+    /// Returns whether this is one of the services that are built into `taranis node`. Only they override it.
+    fn is_built_in(&self) -> bool {
         false
     }
 
-    /// Returns the types that a typed service has in this version. Do not override it.
-    fn __typed(&self, _version: u16) -> Option<&dyn TypedService> {
+    /// Returns the types that the service has in this version. Only `typed::Typed` overrides it.
+    fn types(&self, _version: u16) -> Option<ServiceTypes<'_>> {
         None
     }
 

@@ -75,30 +75,6 @@ impl ServiceContext {
         }
     }
 
-    /// Returns the path and contents of the service's mark file, for a media driver in `aeron_dir`.
-    pub fn mark(&self, aeron_dir: &Path) -> MarkSpec {
-        MarkSpec {
-            path: self.cluster_dir.join(mark_name(self.service_id) + ".dat"),
-            component: ClusterComponentType::Container,
-            archive_stream_id: NONE,
-            service_stream_id: self.service_stream_id,
-            consensus_module_stream_id: self.consensus_module_stream_id,
-            ingress_stream_id: NONE,
-            member_id: NONE,
-            service_id: self.service_id,
-            cluster_id: self.cluster_id,
-            error_buffer_length: usize::try_from(self.error_buffer_length.0).unwrap_or(usize::MAX),
-            texts: [
-                aeron_dir.display().to_string(),
-                self.control_channel.clone(),
-                String::new(),
-                self.name(),
-                String::new(),
-                String::new(),
-            ],
-        }
-    }
-
     /// Validates every setting.
     ///
     /// # Errors
@@ -116,6 +92,32 @@ impl ServiceContext {
                 })?;
         }
         Ok(())
+    }
+}
+
+/// Returns the path and contents of the service's mark file, for a media driver in `aeron_dir`.
+pub fn mark_spec(context: &ServiceContext, aeron_dir: &Path) -> MarkSpec {
+    MarkSpec {
+        path: context
+            .cluster_dir
+            .join(mark_name(context.service_id) + ".dat"),
+        component: ClusterComponentType::Container,
+        archive_stream_id: NONE,
+        service_stream_id: context.service_stream_id,
+        consensus_module_stream_id: context.consensus_module_stream_id,
+        ingress_stream_id: NONE,
+        member_id: NONE,
+        service_id: context.service_id,
+        cluster_id: context.cluster_id,
+        error_buffer_length: usize::try_from(context.error_buffer_length.0).unwrap_or(usize::MAX),
+        texts: [
+            aeron_dir.display().to_string(),
+            context.control_channel.clone(),
+            String::new(),
+            context.name(),
+            String::new(),
+            String::new(),
+        ],
     }
 }
 

@@ -69,8 +69,8 @@ pub use cluster::Cluster;
 pub(crate) use cluster::PeerRunner;
 pub use clustered_service::{ClusteredService, Role, ServiceError};
 pub use container::ServiceContainer;
-pub use context::ServiceContext;
 pub(crate) use context::mark_name;
+pub use context::{ServiceContext, mark_spec};
 #[cfg(test)]
 pub(crate) use counters::REJECTIONS;
 pub use error::{ContainerError, NotSent};

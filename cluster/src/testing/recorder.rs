@@ -18,7 +18,7 @@ use crate::{
     service::{
         ClientSession, Cluster, ClusteredService, Output, Pieces, Query, QueryError, Rejection,
         Role, ServiceError, Snapshot, SnapshotReader, SnapshotWriter,
-        typed::{SMALL_STATE, TypedService},
+        typed::{SMALL_STATE, ServiceTypes, types_of},
     },
 };
 
@@ -145,7 +145,7 @@ impl<S: ClusteredService> Recorder<S> {
     /// Returns the description and the digest of the whole state.
     fn state(&mut self, cluster: &Cluster<'_>) -> (Option<String>, Option<u64>) {
         let description = self.describe.map(|describe| describe(&self.service));
-        let Some(typed) = self.service.__typed(cluster.version()) else {
+        let Some(typed) = types_of(&self.service, cluster.version()) else {
             return (description, self.service.digest());
         };
         let hash = typed.hash(usize::MAX).and_then(Result::ok);
@@ -346,8 +346,8 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
         self.service.versions()
     }
 
-    fn __typed(&self, version: u16) -> Option<&dyn TypedService> {
-        self.service.__typed(version)
+    fn types(&self, version: u16) -> Option<ServiceTypes<'_>> {
+        self.service.types(version)
     }
 
     fn digest(&self) -> Option<u64> {

@@ -103,7 +103,7 @@ extern crate self as taranis;
 pub mod typed;
 
 #[cfg(feature = "main")]
-pub use taranis_cluster::Program;
+pub use taranis_cluster::program::Program;
 pub use taranis_runtime::{
     clock::Now,
     config::{Bytes, Nanos},
@@ -184,17 +184,20 @@ pub mod cluster {
         client::{
             AdminResponse, BlockingClient, CallerId, ClientEvent, ClusterClient, ClusterContext,
             ClusterError, ClusterSession, Connect, Consumer, Cursor, Egress, Endpoints, Level,
-            Queries, QueryAnswer, QueryOptions, Reconnection, State,
-            connection::{ClientDriver, ClusterConnection, client_of},
+            Queries, QueryAnswer, QueryOptions, Reconnection, ShutdownHold, State,
+            connection::ClusterConnection,
         },
-        codecs::{
-            AdminResponseCode, CloseReason, ClusterTimeUnit, EventCode, log::NewLeadershipTermEvent,
+        consensus::{
+            codecs::{
+                AdminResponseCode, CloseReason, ClusterTimeUnit, EventCode,
+                log::NewLeadershipTermEvent,
+            },
+            members::{BadMembers, Member, Members},
         },
-        members::{BadMembers, Member, Members},
         service::{
             ClientSession, Cluster, ClusteredService, MOCKED_OFFER, NotSent, Output, Query,
             QueryError, Rejection, Role, ServiceContext, ServiceError, Snapshot, SnapshotReader,
-            SnapshotWriter,
+            SnapshotWriter, typed::ServiceTypes,
         },
     };
 
@@ -216,9 +219,8 @@ pub mod node {
     };
     pub use taranis_cluster::{
         backup::{BackupContext, ReplayStart, SourceType},
-        diverged::StopDiverged,
+        consensus::{diverged::StopDiverged, rules::Rules},
         module::ModuleContext,
-        rules::Rules,
     };
     pub use taranis_runtime::{
         invoker::WrongThread,

@@ -8,8 +8,8 @@ mod peer;
 mod streams;
 mod versions;
 
-use taranis_cluster::codecs::node_state::{self, EntryHeader};
-use taranis_cluster::codecs::{
+use taranis_cluster::consensus::codecs::node_state::{self, EntryHeader};
+use taranis_cluster::consensus::codecs::{
     NODE_STATE, backup, consensus, egress, ingress, log, mark, service, session, snapshot,
 };
 use taranis_runtime::sbe::{Decode as _, MessageHeader, Row};

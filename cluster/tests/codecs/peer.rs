@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use taranis_cluster::codecs::service::ServiceTerminationPosition;
+use taranis_cluster::consensus::codecs::service::ServiceTerminationPosition;
 use taranis_runtime::sbe::Message as _;
 use taranis_runtime::testing::messages;
 use taranis_runtime::testing::peer::{Peer, aeron_is_at_least, needs_aeron};

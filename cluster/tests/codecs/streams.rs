@@ -1,7 +1,7 @@
 //! Checks which messages each stream carries (08 §1.3 to §1.9).
 
-use taranis_cluster::codecs::ingress::SessionKeepAlive;
-use taranis_cluster::codecs::{
+use taranis_cluster::consensus::codecs::ingress::SessionKeepAlive;
+use taranis_cluster::consensus::codecs::{
     CLUSTER, ConsensusMessage, EgressMessage, IngressMessage, LogEvent, ModuleControl,
     ServiceControl, SessionMessage, SessionMessageHeader, SnapshotRecord,
 };

@@ -1,15 +1,15 @@
 //! Tests of older and newer schema versions, null values and file records (08 §1, §2, changes).
 
-use taranis_cluster::codecs::backup::{BackupQuery, BackupResponse, Snapshot};
-use taranis_cluster::codecs::consensus::{AppendPosition, NewLeadershipTerm};
-use taranis_cluster::codecs::egress::SessionEvent;
-use taranis_cluster::codecs::ingress::AdminRequest;
-use taranis_cluster::codecs::log::{ClusterActionRequest, NewLeadershipTermEvent};
-use taranis_cluster::codecs::mark::{ClusterComponentType, MarkFileHeader};
-use taranis_cluster::codecs::node_state::{CandidateTerm, EntryHeader, NodeStateFooter};
-use taranis_cluster::codecs::service::ServiceTerminationPosition;
-use taranis_cluster::codecs::snapshot::ClusterSession;
-use taranis_cluster::codecs::{ClusterAction, ClusterTimeUnit, EventCode};
+use taranis_cluster::consensus::codecs::backup::{BackupQuery, BackupResponse, Snapshot};
+use taranis_cluster::consensus::codecs::consensus::{AppendPosition, NewLeadershipTerm};
+use taranis_cluster::consensus::codecs::egress::SessionEvent;
+use taranis_cluster::consensus::codecs::ingress::AdminRequest;
+use taranis_cluster::consensus::codecs::log::{ClusterActionRequest, NewLeadershipTermEvent};
+use taranis_cluster::consensus::codecs::mark::{ClusterComponentType, MarkFileHeader};
+use taranis_cluster::consensus::codecs::node_state::{CandidateTerm, EntryHeader, NodeStateFooter};
+use taranis_cluster::consensus::codecs::service::ServiceTerminationPosition;
+use taranis_cluster::consensus::codecs::snapshot::ClusterSession;
+use taranis_cluster::consensus::codecs::{ClusterAction, ClusterTimeUnit, EventCode};
 use taranis_runtime::sbe::{Decode, Encode, Group, Message, MessageHeader};
 
 fn encoded(message: &impl Message) -> Vec<u8> {

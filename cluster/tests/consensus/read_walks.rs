@@ -2,12 +2,12 @@
 //! number, as in `walks`.
 
 use taranis_cluster::{
+    consensus::rules::Rules,
     model_test::{
         Violation,
         random::Plan,
         reads::{ReadFault, ReadPlan, replay, run},
     },
-    rules::Rules,
 };
 use taranis_runtime::testing::skip::say;
 

@@ -6,14 +6,14 @@
 
 use std::collections::BTreeSet;
 
+use taranis_cluster::consensus::protocol::Code;
+use taranis_cluster::consensus::rules::Rules;
 use taranis_cluster::model_test::links::{
     longest_pause, longest_pause_with_timeouts, one_or_two_cut,
 };
 use taranis_cluster::model_test::random::{Java, Plan, Report, replay, run};
 use taranis_cluster::model_test::{Planted, Violation};
 use taranis_cluster::module::ModuleContext;
-use taranis_cluster::protocol::Code;
-use taranis_cluster::rules::Rules;
 use taranis_runtime::config::Nanos;
 use taranis_runtime::testing::skip::say;
 

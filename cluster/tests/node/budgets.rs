@@ -5,7 +5,7 @@ use std::{path::Path, thread};
 
 use taranis_cluster::{
     client::{ClusterClient, Connect},
-    node::{Invoked, NodeBuilder, NodeSettings},
+    node::{Invoked, NodeBuilder, NodeSettings, io_work},
 };
 use taranis_runtime::{
     clock::Now,
@@ -27,7 +27,10 @@ const BIDS: i64 = 301;
 fn invoked(nodes: &Nodes, id: usize, scheduler: CountingScheduler) -> Invoked {
     let files = [nodes.config(id).to_owned()];
     let settings = NodeSettings::load(&files, |_| None, &[]).unwrap();
-    let mut builder = NodeBuilder::for_member(&settings, Auction::new()).unwrap();
+    let mut builder = NodeBuilder::new()
+        .unwrap()
+        .with_member(&settings, Auction::new())
+        .unwrap();
     builder.set_scheduler(move || scheduler.clone());
     builder.invoke_data_path(&settings.process).unwrap()
 }
@@ -78,7 +81,7 @@ fn place_bid(members: &mut [Invoked], aeron: &Aeron, cluster: &mut ClusterClient
 /// Returns the total datagrams, system calls, io_uring entries, duty cycles and empty duty cycles of all members so far.
 fn spent(members: &[Invoked], scheduler: &CountingScheduler) -> [u64; 5] {
     let [duty_cycles, empty] = scheduler.counts();
-    let sum = |of: fn(IoWork) -> u64| members.iter().map(|it| of(it.io_work().unwrap().1)).sum();
+    let sum = |of: fn(IoWork) -> u64| members.iter().map(|it| of(io_work(it).unwrap().1)).sum();
     [
         sum(|it| it.datagrams_sent),
         sum(|it| it.system_calls),
@@ -134,7 +137,7 @@ fn a_bid_costs_three_members_five_datagrams() {
     assert!(duty_cycles <= 34 && empty <= 16, "{duty_cycles}, {empty}");
     // Without io_uring every duty cycle makes a system call, and the number of cycles depends on
     // timing.
-    if members[0].io_work().unwrap().0 == "io_uring" {
+    if io_work(&members[0]).unwrap().0 == "io_uring" {
         assert!(calls <= 13 && entries <= 4, "{calls}, {entries}");
     }
 }
@@ -156,11 +159,11 @@ fn a_synced_bid_is_one_direct_write_on_the_ring_unless_a_setting_forbids_that() 
         }));
         // The first request is preceded by the client's binding.
         place_bid(&mut members, client.aeron(), &mut cluster, BIDS);
-        let before = members[0].io_work().unwrap().1.ring_direct_writes;
+        let before = io_work(&members[0]).unwrap().1.ring_direct_writes;
         for id in 0..BIDS {
             place_bid(&mut members, client.aeron(), &mut cluster, id);
         }
-        let (backend, work) = members[0].io_work().unwrap();
+        let (backend, work) = io_work(&members[0]).unwrap();
         let writes = (work.ring_direct_writes - before).cast_signed();
         let is_direct = more.is_empty() && OsDisk.overwrites_in_place(&nodes.archive_dir(0));
         let has_note = nodes.archive_dir(0).join("mapped-recording.note").exists();

@@ -7,7 +7,7 @@ use taranis_cluster::{
         BlockingClient, ClientEvent, ClusterClient, ClusterContext, ClusterError, ClusterSession,
         Connect, State,
     },
-    codecs::AdminResponseCode,
+    consensus::codecs::AdminResponseCode,
 };
 use taranis_runtime::{
     clock::Now,

@@ -71,7 +71,10 @@ fn child_that_is_a_node() {
     let settings = env::var(SETTINGS).unwrap();
     let flags = settings.lines().map(|text| Flag::parse(text).unwrap());
     let settings = NodeSettings::load(&[], |_| None, &flags.collect::<Vec<_>>()).unwrap();
-    let builder = NodeBuilder::for_member(&settings, Dictionary::default()).unwrap();
+    let builder = NodeBuilder::new()
+        .unwrap()
+        .with_member(&settings, Dictionary::default())
+        .unwrap();
     let node = builder.invoke(&settings.process, &["consensus*"]).unwrap();
     let reason = node.wait().unwrap();
     println!("ended by {} {}", reason.by, reason.why);

@@ -8,7 +8,7 @@ use std::{
 
 use taranis_cluster::{
     admin::local::ErrorLogs,
-    codecs::log::NewLeadershipTermEvent,
+    consensus::codecs::log::NewLeadershipTermEvent,
     node::{Flag, NodeBuilder, NodeSettings, Running},
     replay::RecordedLog,
     service::{ClientSession, Cluster, ClusteredService, Role, ServiceError, Snapshot},

@@ -6,7 +6,7 @@ use std::{env, fs, path::Path, process::Command};
 use taranis_cluster::{
     demo::auction,
     node::{NodeSettings, run_member},
-    recording_log::layout,
+    storage::recording_log::layout,
 };
 use taranis_runtime::testing::kept;
 

@@ -8,7 +8,7 @@ use std::{
 
 use taranis_cluster::{
     client::{ClusterContext, ClusterError, ClusterSession, Connect, Egress, State},
-    codecs::EventCode,
+    consensus::codecs::EventCode,
 };
 use taranis_runtime::{clock::Now, config::Nanos};
 use taranis_transport::{

@@ -8,7 +8,7 @@ use std::{
 };
 
 use taranis_cluster::{
-    codecs::log::NewLeadershipTermEvent,
+    consensus::codecs::log::NewLeadershipTermEvent,
     node::{Flag, NodeBuilder, NodeSettings, Running},
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
 };

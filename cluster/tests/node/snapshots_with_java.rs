@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path};
 
-use taranis_cluster::codecs::snapshot::Timer;
+use taranis_cluster::consensus::codecs::snapshot::Timer;
 use taranis_runtime::{sbe::Message as _, testing::peer::Peer};
 
 use crate::{

@@ -5,7 +5,7 @@ use std::{fs, path::Path, process::Command};
 
 use taranis_cluster::{
     node::NodeSettings,
-    recording_log::layout::{self, Entry, FILE_NAME},
+    storage::recording_log::layout::{self, Entry, FILE_NAME},
 };
 use taranis_runtime::testing::peer::{Peer, needs_aeron};
 use taranis_transport::counters::type_id;

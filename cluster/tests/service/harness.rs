@@ -6,8 +6,8 @@ use std::{
 };
 
 use taranis_cluster::{
-    mark::ClusterMark,
-    service::{ClusteredService, ServiceContainer, ServiceContext},
+    service::{ClusteredService, ServiceContainer, ServiceContext, mark_spec},
+    storage::mark::ClusterMark,
 };
 use taranis_runtime::{
     agent::Agent,
@@ -57,7 +57,7 @@ impl OurContainer {
             start_ms: Now::read().epoch_ms(),
         };
         std::fs::create_dir_all(&context.cluster_dir).unwrap();
-        let (spec, page_size) = (context.mark(aeron_dir), aeron.file_page_size());
+        let (spec, page_size) = (mark_spec(&context, aeron_dir), aeron.file_page_size());
         let owners = (owner, Predecessors::default());
         let mark = ClusterMark::create(&spec, page_size, &FileRegions, owners).unwrap();
         let halt = Halt::new();

@@ -8,7 +8,7 @@ use std::{
 };
 
 use taranis_cluster::{
-    codecs::{
+    consensus::codecs::{
         CloseReason, ClusterTimeUnit, EgressMessage, ModuleControl, SessionMessageHeader,
         log::{NewLeadershipTermEvent, SessionCloseEvent, SessionOpenEvent, TimerEvent},
         service::{JoinLog, RequestServiceAck, ServiceAck, ServiceTerminationPosition},

@@ -3,7 +3,7 @@
 
 use std::{sync::mpsc::Receiver, time::Duration};
 
-use taranis_cluster::codecs::{
+use taranis_cluster::consensus::codecs::{
     ModuleControl,
     service::{CancelTimer, ScheduleTimer},
 };

@@ -6,7 +6,7 @@
 use nix::time::ClockId;
 use taranis_cluster::{
     client::{ClientEvent, ClusterClient},
-    node::Invoked,
+    node::{Invoked, io_work},
 };
 use taranis_runtime::{clock::Now, testing::allocations};
 use taranis_transport::client::Client;
@@ -105,7 +105,7 @@ impl Lockstep {
     }
 
     fn system_calls(&self) -> u64 {
-        let members = self.nodes[1..].iter().filter_map(Invoked::io_work);
+        let members = self.nodes[1..].iter().filter_map(io_work);
         members.map(|(_, work)| work.system_calls).sum()
     }
 

@@ -75,7 +75,7 @@ pub enum OperatorError {
     },
     /// The files of a stopped node are damaged, do not belong together, or cannot be written.
     #[error(transparent)]
-    Module(Box<ModuleError>),
+    Module(Box<dyn std::error::Error + Send + Sync>),
     /// The node is not the leader, and only the leader accepts this command.
     #[error(
         "{}: this node does not lead its cluster, and only the leader accepts this command; `taranis cluster leader` shows the leader",

@@ -218,7 +218,10 @@ pub(crate) fn driver_dir(given: Option<PathBuf>) -> Result<PathBuf, NodeError> {
 /// has no driver. A member that runs as a service has its own directory.
 pub(crate) fn other_drivers(error: &NodeError) -> Vec<String> {
     let missing = match error {
-        NodeError::Stat(StatError::NoDriver { path, .. }) => path.parent(),
+        NodeError::Stat(cause) => match cause.downcast_ref() {
+            Some(StatError::NoDriver { path, .. }) => path.parent(),
+            _ => None,
+        },
         NodeError::Operator(OperatorError::NoDriver { aeron_dir }) => Some(&**aeron_dir),
         NodeError::System { what, .. } if what.ends_with(LOSS_REPORT_FILE) => {
             Path::new(what).parent()

@@ -27,11 +27,11 @@ pub struct ClientDriver {
     _own: Option<OwnDriver>,
 }
 
-/// A [`BlockingClient`] together with its [driver](ClientDriver). Dropping it closes the session.
+/// A [`BlockingClient`] together with its media driver: the one that runs in `AERON_DIR` or in the default
+/// directory, or else a small one in this process. Dropping it closes the session.
 ///
 /// ```no_run
-/// use taranis_cluster::client::connection::ClusterConnection;
-///
+/// # use taranis_cluster::client::connection::ClusterConnection;
 /// let mut cluster = ClusterConnection::open("0=localhost:9002,1=localhost:9102,2=localhost:9202")?;
 /// println!("{}", cluster.request(b"colour")?.escape_ascii());
 /// # Ok::<(), taranis_cluster::client::ClusterError>(())
@@ -98,10 +98,12 @@ impl fmt::Debug for ClientDriver {
 }
 
 impl ClusterConnection {
-    /// Opens a session with the members that have these endpoints, as [`client_of`] reads them.
+    /// Opens a session with the members that have these ingress endpoints, written as `0=host:port,1=host:port`.
+    /// It receives on the address from which this machine reaches them. Environment variables override both.
     ///
     /// # Errors
-    /// Fails like [`client_of`], [`ClientDriver::find_or_start`] and [`BlockingClient::connect`].
+    /// Fails if the endpoints or a variable are invalid, if a running driver does not encrypt as the
+    /// `TARANIS_ENCRYPTION` variables say, if no driver can be started, and like [`BlockingClient::connect`].
     pub fn open(endpoints: &str) -> Result<Self, ClusterError> {
         Self::open_with(client_of(endpoints)?)
     }

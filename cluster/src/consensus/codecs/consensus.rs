@@ -14,16 +14,16 @@ use crate::consensus::protocol::{self, Proven};
 /// decoding a received message.
 ///
 /// ```
-/// # use taranis_cluster::{codecs::consensus::AppendPosition, protocol::{self, Proven}};
+/// # use taranis_cluster::consensus::{codecs::consensus::AppendPosition, protocol::{self, Proven}};
 /// fn report(report: &Proven<protocol::AppendPosition>) -> AppendPosition { report.into() }
 /// ```
 /// A message without the proof cannot be encoded:
 /// ```compile_fail
-/// # use taranis_cluster::{codecs::consensus::AppendPosition, protocol::{self, Proven}};
+/// # use taranis_cluster::consensus::{codecs::consensus::AppendPosition, protocol::{self, Proven}};
 /// fn report(report: &protocol::AppendPosition) -> AppendPosition { report.into() }
 /// ```
 /// ```compile_fail
-/// # use taranis_cluster::{codecs::consensus::AppendPosition, protocol::{self, Proven}};
+/// # use taranis_cluster::consensus::{codecs::consensus::AppendPosition, protocol::{self, Proven}};
 /// fn report(at: i64) -> AppendPosition {
 ///     AppendPosition { leadership_term_id: 1, log_position: at, follower_member_id: 1, flags: 0 }
 /// }

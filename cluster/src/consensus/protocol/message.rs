@@ -155,7 +155,7 @@ pub struct StopCatchup {
 /// A message that may be sent, because it was built from proof that what it reports is on disk.
 ///
 /// ```
-/// # use taranis_cluster::{protocol::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
+/// # use taranis_cluster::consensus::{protocol::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
 /// fn report(term: TermOnDisk, recorded: Recorded) -> Message {
 ///     Message::AppendPosition(Proven::append_position(term, recorded, 1, 0))
 /// }
@@ -164,23 +164,23 @@ pub struct StopCatchup {
 /// Plain numbers are not accepted as proof of a term or position, nor is a plain `Vote`:
 ///
 /// ```compile_fail
-/// # use taranis_cluster::{protocol::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
+/// # use taranis_cluster::consensus::{protocol::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
 /// fn report(term: i64, recorded: Recorded) -> Message {
 ///     Message::AppendPosition(Proven::append_position(term, recorded, 1, 0))
 /// }
 /// ```
 /// ```compile_fail
-/// # use taranis_cluster::{protocol::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
+/// # use taranis_cluster::consensus::{protocol::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
 /// fn report(term: TermOnDisk, recorded: i64) -> Message {
 ///     Message::AppendPosition(Proven::append_position(term, recorded, 1, 0))
 /// }
 /// ```
 /// ```compile_fail
-/// # use taranis_cluster::{protocol::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
+/// # use taranis_cluster::consensus::{protocol::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
 /// fn answer(vote: Vote) -> Message { Message::Vote(vote) }
 /// ```
 /// ```compile_fail
-/// # use taranis_cluster::{protocol::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
+/// # use taranis_cluster::consensus::{protocol::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
 /// fn answer(vote: Vote) -> Message { Message::Vote(Proven(vote)) }
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,7 +16,7 @@ use crate::consensus::{
     evidence::{FollowerProgress, Kind, Rank},
     quorum::Committed,
     recorded::Recorded,
-    rules::{PROTOCOL_JAVA, PROTOCOL_TARANIS, Rules},
+    rules::{FromMemory, PROTOCOL_JAVA, PROTOCOL_TARANIS, Rules},
     term_history::Change,
 };
 
@@ -258,7 +258,7 @@ impl StepContext<'_> {
     /// not on disk, except under Aeron's rules, which do not require that.
     pub(crate) fn append_position(&self, term: i64, flags: u8) -> Option<Proven<AppendPosition>> {
         let (recorded, own_id) = (self.append(), self.own_id());
-        if let Some(licence) = self.rules().from_memory() {
+        if let Some(licence) = FromMemory::under(self.rules()) {
             return Some(Proven::from_memory(licence, term, recorded, own_id, flags));
         }
         let proof = self.common.term_history.proof(term)?;

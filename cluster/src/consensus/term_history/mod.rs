@@ -14,16 +14,16 @@ pub use repair::TermEvent;
 /// others (spec 09 §19.4 F).
 ///
 /// ```
-/// # use taranis_cluster::term_history::{TermHistory, TermOnDisk};
+/// # use taranis_cluster::consensus::term_history::{TermHistory, TermOnDisk};
 /// let proof: Option<TermOnDisk> = TermHistory::default().proof(3);
 /// ```
 /// Code outside this crate cannot create the proof directly or from made-up entries:
 /// ```compile_fail
-/// # use taranis_cluster::term_history::{TermHistory, TermOnDisk};
+/// # use taranis_cluster::consensus::term_history::{TermHistory, TermOnDisk};
 /// let proof: Option<TermOnDisk> = Some(TermOnDisk { term: 3, base: 0 });
 /// ```
 /// ```compile_fail
-/// # use taranis_cluster::term_history::{TermHistory, TermOnDisk};
+/// # use taranis_cluster::consensus::term_history::{TermHistory, TermOnDisk};
 /// let proof: Option<TermOnDisk> = TermHistory::read(vec![]).proof(3);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -90,7 +90,7 @@ impl Auction {
 }
 
 impl ClusteredService for Auction {
-    fn __is_example(&self) -> bool {
+    fn is_built_in(&self) -> bool {
         true
     }
 

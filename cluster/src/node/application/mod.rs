@@ -103,7 +103,7 @@ impl Placements {
         let threads = vec![pinned];
         let misfits = Layout { threads }.check_cores(pin::allowed_cores());
         if !misfits.is_empty() {
-            return Err(NodeError::Layout(misfits));
+            return Err(NodeError::layout(misfits));
         }
         Ok(())
     }

@@ -91,7 +91,6 @@ pub struct Running {
     /// The cores that unpinned threads avoid.
     reserved: Vec<Core>,
     make_scheduler: Option<SchedulerFactory>,
-    wakers: Wakers,
     blocking_ops: BlockingOpCounter,
     driver_directory: Option<(PathBuf, bool)>,
     driver_files: Option<DriverFiles>,
@@ -193,7 +192,6 @@ impl Running {
             data_path: threading.data_path,
             reserved,
             make_scheduler: builder.make_scheduler,
-            wakers,
             blocking_ops: builder.blocking_ops,
             driver_directory: builder.driver_directory,
             driver_files,
@@ -267,12 +265,6 @@ impl Running {
     /// Returns the name of the I/O backend: `io_uring` or `plain`.
     pub fn backend(&self) -> &'static str {
         self.backends.kind()
-    }
-
-    /// Returns the wakers of the node's threads. Application threads that offer messages can use
-    /// them to wake the node's driver.
-    pub fn wakers(&self) -> &Wakers {
-        &self.wakers
     }
 
     /// Returns the error or request that stops the node, or `None` while the node runs normally.

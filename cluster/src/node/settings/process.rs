@@ -68,7 +68,7 @@ pub(super) fn assign(
         layout.threads.push(own_thread(event_log::ROLE));
     }
     spread_services(&mut layout, &roles);
-    let assignment = layout.assign(&roles, cores).map_err(NodeError::Layout)?;
+    let assignment = layout.assign(&roles, cores).map_err(NodeError::layout)?;
     let mut agents: Vec<_> = agents.into_iter().map(Some).collect();
     let group = |placement: Placement| AgentGroup {
         thread: placement.spec,

@@ -24,8 +24,7 @@ use crate::{
 /// Setters that can be chained. [`Self::set`] sets any setting by its name.
 ///
 /// ```
-/// use taranis_cluster::node::NodeSettings;
-///
+/// # use taranis_cluster::node::NodeSettings;
 /// let settings = NodeSettings::default()
 ///     .with_members("0,a:9002,a:9003,a:9004,a:0,a:8010".parse()?)
 ///     .with_member_id(0)

@@ -255,9 +255,15 @@ mod tests {
             match start(&mut machine, &mut simulation) {
                 Ok(()) => assert!(is_known, "another's directory was taken"),
                 Err(StartError {
-                    cause: NodeError::Directory(DirectoryError::Active { .. }),
+                    cause: NodeError::Directory(cause),
                     ..
-                }) => assert!(!is_known),
+                }) => {
+                    assert!(matches!(
+                        cause.downcast_ref(),
+                        Some(DirectoryError::Active { .. })
+                    ));
+                    assert!(!is_known);
+                }
                 Err(error) => panic!("{error}"),
             }
         }

@@ -55,7 +55,13 @@ pub enum ReplayError {
     },
     /// The service has failed, or cannot use the log or the snapshot. A member would stop here.
     #[error(transparent)]
-    Service(#[from] ContainerError),
+    Service(Box<dyn Error + Send + Sync>),
+}
+
+impl From<ContainerError> for ReplayError {
+    fn from(error: ContainerError) -> Self {
+        Self::Service(Box::new(error))
+    }
 }
 
 fn at(position: Option<i64>) -> String {

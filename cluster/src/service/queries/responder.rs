@@ -14,7 +14,7 @@ use crate::{
         safeguards::Safeguards,
         session::{Session, error_event},
         state::{QueryingSession, ServiceState, Standing},
-        typed::{self, EVENT_TYPES_QUERY, TYPES_QUERY},
+        typed::{self, EVENT_TYPES_QUERY, TYPES_QUERY, types_of},
     },
 };
 
@@ -267,7 +267,7 @@ impl Exchange<'_> {
     /// Answers a client's question about the service's types.
     #[cold]
     fn name_types(&self, query: &[u8], answer: &mut Vec<u8>, answer_max: usize) -> AnswerCode {
-        let Some(typed) = self.service.__typed(self.standing.version) else {
+        let Some(typed) = types_of(self.service, self.standing.version) else {
             answer.extend_from_slice(b"the service takes bytes, and has no record of types");
             return AnswerCode::Unsupported;
         };

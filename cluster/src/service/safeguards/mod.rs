@@ -26,6 +26,7 @@ use crate::{
         codecs::digest::{DIGEST_VERSION_FACTOR, ServiceDigest},
         output::mix,
     },
+    service::typed::types_of,
     storage::mark::ClusterMark,
 };
 
@@ -205,7 +206,7 @@ impl Safeguards {
         let second = time_unit.of_nanos(1_000_000_000);
         let seconds = [standing.time, time].map(|it| it.div_euclid(second));
         let is_due = self.checkpoints.is_digest_due(seconds);
-        let typed = service.__typed(standing.version);
+        let typed = types_of(service, standing.version);
         if let Some(typed) = typed {
             let place = self.place(state, service);
             let digest = self.whole.on_second(seconds, place, typed, state.helper());
@@ -265,7 +266,7 @@ impl Safeguards {
         state: &ServiceState,
         service: &dyn ClusteredService,
     ) -> bool {
-        let is_typed = service.__typed(state.standing().version).is_some();
+        let is_typed = types_of(service, state.standing().version).is_some();
         self.are_members_current == Some(false) && (is_typed || self.own_digest.wraps_typed())
     }
 
@@ -285,7 +286,7 @@ impl Safeguards {
         // Aeron's consensus module compares nothing. A callback that was told to stop may have applied only a
         // part of its event.
         let is_wanted = (state.digest().is_enabled || self.hold_log()) && !state.was_stopped();
-        let typed = (service.__typed(state.standing().version)).filter(|_| is_wanted);
+        let typed = types_of(service, state.standing().version).filter(|_| is_wanted);
         let place = self.place(state, service);
         let digest = match typed {
             Some(typed) if is_last => self.whole.finish(place, typed),
@@ -308,7 +309,7 @@ impl Safeguards {
     }
 
     fn place(&self, state: &ServiceState, service: &dyn ClusteredService) -> Place {
-        let typed = service.__typed(state.standing().version);
+        let typed = types_of(service, state.standing().version);
         Place {
             position: self.checkpoints.position(),
             timestamp: state.standing().time,

@@ -9,7 +9,7 @@ use crate::{
     },
     service::{
         clustered_service::ClusteredService, error::ContainerError, panics::read_only,
-        state::ServiceState,
+        state::ServiceState, typed::types_of,
     },
 };
 
@@ -77,7 +77,7 @@ impl OwnDigest {
         if self.has_panicked() {
             return None;
         }
-        let is_typed = service.__typed(state.standing().version).is_some();
+        let is_typed = types_of(service, state.standing().version).is_some();
         HAS_HASHED_TYPED.set(false);
         let digest = || (!is_typed).then(|| service.digest()).flatten();
         let called = read_only(|| (digest(), service.digest_version()));

@@ -7,7 +7,7 @@ use crate::{
         clustered_service::ClusteredService,
         error::ContainerError,
         state::ServiceState,
-        typed::{Exchange, TypeRecords, Verdict},
+        typed::{Exchange, TypeRecords, Verdict, types_of},
     },
 };
 
@@ -40,7 +40,7 @@ impl Safeguards {
         log_position: i64,
     ) -> Result<(), ContainerError> {
         let version = state.standing().version;
-        let typed = service.__typed(version);
+        let typed = types_of(service, version);
         let verdict = typed.map_or(Verdict::Equal, |it| self.records.compare(it));
         self.omissions.show(state, "the stored types", &verdict);
         verdict.difference().map_or(Ok(()), |conflict| {
@@ -59,7 +59,7 @@ impl Safeguards {
         service: &dyn ClusteredService,
     ) {
         let (standing, unit) = (state.standing(), state.convention().time_unit);
-        let typed = service.__typed(standing.version);
+        let typed = types_of(service, standing.version);
         let Some(typed) = typed.filter(|_| !self.records.has_shapes()) else {
             self.unrecorded_since = None;
             return;
@@ -77,7 +77,7 @@ impl Safeguards {
         state: &ServiceState,
         service: &dyn ClusteredService,
     ) {
-        let typed = service.__typed(state.standing().version);
+        let typed = types_of(service, state.standing().version);
         let verdict = self.records.on_activation(typed, state.output_cursor());
         self.omissions
             .show(state, "the types of earlier clients", &verdict);
@@ -92,7 +92,7 @@ impl Safeguards {
         is_new_log: bool,
     ) {
         let key = key_of(state);
-        if let Some(typed) = service.__typed(key.1).filter(|_| state.has_clients()) {
+        if let Some(typed) = types_of(service, key.1).filter(|_| state.has_clients()) {
             let so_far = is_new_log || self.records.is_exact();
             let is_exact = self.are_members_current.unwrap_or(so_far);
             (state.module()).queue_types(self.records.for_log(key, typed, is_exact));
@@ -133,7 +133,7 @@ impl Safeguards {
         service: &dyn ClusteredService,
     ) -> Vec<Vec<u8>> {
         let key = key_of(state);
-        self.records.for_snapshot(key, service.__typed(key.1))
+        self.records.for_snapshot(key, types_of(service, key.1))
     }
 
     /// Returns why a session's client no longer matches the service's types, if it does not.

@@ -28,8 +28,7 @@ const REASON_MAX: usize = 1_000;
 /// rejections as they compare their answers.
 ///
 /// ```
-/// use taranis_cluster::service::{Rejection, ServiceError};
-///
+/// # use taranis_cluster::service::{Rejection, ServiceError};
 /// fn add(total: &mut u64, message: &[u8]) -> Result<(), ServiceError> {
 ///     let amount = message.try_into().map_err(Rejection::new)?;
 ///     *total = total.wrapping_add(u64::from_le_bytes(amount));

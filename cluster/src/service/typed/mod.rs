@@ -25,6 +25,7 @@ pub use self::{
     helper::{Job, Work},
     verdict::Verdict,
 };
+use super::ClusteredService;
 
 /// The beginning of the reason with which a container refuses a client that no longer matches.
 const OTHER_TYPES: &str = "this client has the types of version";
@@ -114,4 +115,18 @@ pub trait TypedService {
 
     /// Returns a message with its names, if it decodes.
     fn describe(&self, kind: MessageKind, bytes: &[u8]) -> Option<String>;
+}
+
+/// The types of one version of a typed service, with which members check each other and their clients.
+#[derive(Clone, Copy)]
+pub struct ServiceTypes<'a>(&'a dyn TypedService);
+
+/// Returns the result of [`ClusteredService::types`] for a service with these types.
+pub fn service_types(typed: &dyn TypedService) -> ServiceTypes<'_> {
+    ServiceTypes(typed)
+}
+
+/// Returns the types that a service has in this version, if it is a typed one.
+pub fn types_of(service: &dyn ClusteredService, version: u16) -> Option<&dyn TypedService> {
+    service.types(version).map(|it| it.0)
 }

@@ -118,7 +118,7 @@ pub(crate) fn write(own: &Type, via: Option<&Type>, reference: &TokenStream) -> 
     let Some(via) = via else {
         return quote!(#write(#reference, __to););
     };
-    let convert = quote_spanned!(via.span()=> ::taranis::typed::__derive::to_stored::<#own, #via>);
+    let convert = quote_spanned!(via.span()=> ::taranis::typed::derived::to_stored::<#own, #via>);
     quote!(#write(&#convert(#reference), __to);)
 }
 
@@ -128,8 +128,7 @@ pub(crate) fn read(own: &Type, via: Option<&Type>) -> TokenStream {
     let Some(via) = via else {
         return quote!(#read(__from, __depth)?);
     };
-    let convert =
-        quote_spanned!(via.span()=> ::taranis::typed::__derive::from_stored::<#own, #via>);
+    let convert = quote_spanned!(via.span()=> ::taranis::typed::derived::from_stored::<#own, #via>);
     quote!(#convert(#read(__from, __depth)?)?)
 }
 

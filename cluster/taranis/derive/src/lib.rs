@@ -63,7 +63,7 @@ fn implement(input: &DeriveInput) -> Result<TokenStream> {
     let own_bounds = clause.into_iter().flat_map(|it| &it.predicates);
     Ok(quote! {
         const _: () = {
-            use ::taranis::typed::__derive as derive;
+            use ::taranis::typed::derived as derive;
 
             #[automatically_derived]
             #[allow(clippy::redundant_closure_call, reason = "a function may be a closure")]

@@ -5,7 +5,10 @@ use std::{cell::OnceCell, marker::PhantomData, ops::RangeInclusive};
 use taranis_cluster::service::{
     cluster::{declared_version, has_exact_coding},
     safeguards::note_typed_digest,
-    typed::{Exchange, Hashing, MessageKind, SMALL_STATE, TypedService, Verdict, Work},
+    typed::{
+        Exchange, Hashing, MessageKind, SMALL_STATE, ServiceTypes, TypedService, Verdict, Work,
+        service_types,
+    },
 };
 
 use super::{
@@ -39,12 +42,18 @@ use crate::cluster::{
 #[derive(Default)]
 #[non_exhaustive]
 pub struct Typed<S> {
-    state: S,
-    /// The service of the earlier versions, while one of them is in force. `state` is unused until then.
+    current: Current<S>,
+    /// The service of the earlier versions, while one of them is in force. `current` is unused until then.
     earlier: Option<Box<dyn Earlier<S>>>,
     /// The lowest version, unless it is `S::VERSION`.
     first_version: Option<u16>,
     buffer: Vec<u8>,
+}
+
+/// The state of a service's latest version, and its types.
+#[derive(Default)]
+struct Current<S> {
+    state: S,
     types: OnceCell<Types>,
 }
 
@@ -76,7 +85,7 @@ impl<P: Service, S, F: FnOnce(P) -> S + Send> Earlier<S> for (Typed<P>, F) {
 
     fn convert(self: Box<Self>) -> S {
         let (typed, convert) = *self;
-        convert(typed.earlier.map_or(typed.state, Earlier::convert))
+        convert(typed.earlier.map_or(typed.current.state, Earlier::convert))
     }
 }
 
@@ -106,11 +115,7 @@ impl<S: Service> Typed<S> {
 
     /// Returns the state, or `None` while an earlier version is in force.
     pub fn state(&self) -> Option<&S> {
-        self.earlier.is_none().then_some(&self.state)
-    }
-
-    fn types(&self) -> &Types {
-        self.types.get_or_init(Types::of::<S>)
+        self.earlier.is_none().then_some(&self.current.state)
     }
 
     /// Leaves the earlier versions out if a new log or a snapshot begins after them.
@@ -137,7 +142,7 @@ impl<S: Service> Typed<S> {
             form,
             service: PhantomData,
         };
-        Ok(apply(&mut self.state, &mut context)?)
+        Ok(apply(&mut self.current.state, &mut context)?)
     }
 }
 
@@ -261,7 +266,7 @@ impl<S: Service> ClusteredService for Typed<S> {
         previous: u16,
     ) -> Result<(), ServiceError> {
         if let Some(earlier) = self.earlier.take_if(|_| cluster.version() >= S::VERSION) {
-            self.state = earlier.convert();
+            self.current.state = earlier.convert();
         }
         defer!(self.service_mut().on_version_change(cluster, previous));
         self.on_event(cluster, None, |_, _| Ok(()))
@@ -280,7 +285,7 @@ impl<S: Service> ClusteredService for Typed<S> {
             Some(earlier) => earlier.service().on_query(query, answer),
             None => {
                 let decoded = decoded.map_err(QueryError::rejected)?;
-                encode_into(&self.state.answer(decoded, query)?, answer);
+                encode_into(&self.current.state.answer(decoded, query)?, answer);
                 Ok(())
             }
         }
@@ -288,7 +293,7 @@ impl<S: Service> ClusteredService for Typed<S> {
 
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         defer!(self.service_mut().on_take_snapshot(cluster));
-        snapshot::take(&self.state, self.types(), cluster)
+        snapshot::take(&self.current.state, self.current.types(), cluster)
     }
 
     fn on_load_snapshot(
@@ -298,19 +303,19 @@ impl<S: Service> ClusteredService for Typed<S> {
     ) -> Result<(), ServiceError> {
         self.begin_in(cluster.version());
         defer!(self.service_mut().on_load_snapshot(cluster, snapshot));
-        self.state = snapshot::load(cluster, snapshot)?;
+        self.current.state = snapshot::load(cluster, snapshot)?;
         Ok(())
     }
 
     fn may_consume(&self, encoded_principal: &[u8]) -> bool {
         defer!(self.service().may_consume(encoded_principal));
-        self.state.may_consume(encoded_principal)
+        self.current.state.may_consume(encoded_principal)
     }
 
     fn digest(&self) -> Option<u64> {
         defer!(self.service().digest());
         note_typed_digest();
-        Some(self.hash(SMALL_STATE)?.ok()?.value)
+        Some(self.current.hash(SMALL_STATE)?.ok()?.value)
     }
 
     fn digest_version(&self) -> u16 {
@@ -324,19 +329,24 @@ impl<S: Service> ClusteredService for Typed<S> {
 
     fn state_for_invoker(&self) -> Option<&dyn std::any::Any> {
         defer!(self.service().state_for_invoker());
-        Some(&self.state)
+        Some(&self.current.state)
     }
 
-    fn __typed(&self, version: u16) -> Option<&dyn TypedService> {
+    fn types(&self, version: u16) -> Option<ServiceTypes<'_>> {
         match &self.earlier {
-            Some(earlier) if version < S::VERSION => earlier.service().__typed(version),
-            _ => Some(self),
+            Some(earlier) if version < S::VERSION => earlier.service().types(version),
+            _ => Some(service_types(&self.current)),
         }
     }
 }
 
-#[doc(hidden)]
-impl<S: Service> TypedService for Typed<S> {
+impl<S: Service> Current<S> {
+    fn types(&self) -> &Types {
+        self.types.get_or_init(Types::of::<S>)
+    }
+}
+
+impl<S: Service> TypedService for Current<S> {
     fn types_version(&self) -> u16 {
         S::VERSION
     }

@@ -46,7 +46,7 @@ impl<S: Service> Consumer<S> {
     /// none runs.
     ///
     /// # Errors
-    /// Fails like [`client_of`] and [`Self::connect_with`].
+    /// Fails if the endpoints are invalid, and like [`Self::connect_with`].
     pub fn connect(endpoints: &str, cursor: Cursor) -> Result<Self, ClusterError> {
         Self::connect_with(cluster::Consumer::new(client_of(endpoints)?, cursor))
     }
@@ -54,7 +54,8 @@ impl<S: Service> Consumer<S> {
     /// Reads with the options of `consumer`.
     ///
     /// # Errors
-    /// Fails like [`ClientDriver::find_or_start`]. It does not wait for the cluster.
+    /// Fails if a variable is invalid, if a running driver does not encrypt as the variables say, or if no driver
+    /// can be started. It does not wait for the cluster.
     pub fn connect_with(consumer: cluster::Consumer) -> Result<Self, ClusterError> {
         let driver = ClientDriver::find_or_start()?;
         let shared = driver.connect()?;

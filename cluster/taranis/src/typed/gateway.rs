@@ -91,7 +91,8 @@ impl<S: Service> Gateway<S> {
     /// up to `window` requests in flight. It starts a media driver if none runs, and connects when it is polled.
     ///
     /// # Errors
-    /// Fails like [`client_of`] and [`ClientDriver::find_or_start`].
+    /// Fails if an endpoint or a variable is invalid, if a running driver does not encrypt as the variables say,
+    /// or if no driver can be started.
     pub fn connect(endpoints: &str, window: usize) -> Result<Self, ClusterError> {
         let (client, driver) = (client_of(endpoints)?, ClientDriver::find_or_start()?);
         let shared = driver.connect()?;

@@ -56,11 +56,11 @@ pub use self::{
     testing::{Step, TestClient, service_test},
 };
 
-/// What the code of `#[derive(Data)]` calls. It changes in any release.
-#[doc(hidden)]
-pub mod __derive {
+/// What the code of `#[derive(Data)]` calls. It may change in any release, so derive [`Data`](trait@Data) and do
+/// not implement it by hand.
+pub mod derived {
     pub use super::{
-        data::{Depth, Invalid, Reader, Rebuilt, Writer, from_stored, to_stored},
+        data::{Depth, Form, Invalid, Reader, Rebuilt, Writer, from_stored, to_stored},
         shape::ShapeBuilder,
     };
 }

@@ -88,7 +88,10 @@ fn an_agent_runs_beside_the_service_or_on_its_own_thread_in_every_mode() {
         let fixture = Fixture::new("user-agents");
         let settings = settings(&fixture, mode);
         let (sender, service) = mpsc::channel();
-        let mut builder = NodeBuilder::for_member(&settings, Reporter(Some(sender), 0)).unwrap();
+        let mut builder = NodeBuilder::new()
+            .unwrap()
+            .with_member(&settings, Reporter(Some(sender), 0))
+            .unwrap();
         let [beside, own, pinned] = [
             ("beside", AgentThread::Beside("service")),
             ("own", AgentThread::Own(IdleStrategy::BACKOFF)),
@@ -148,7 +151,10 @@ fn an_agent_beside_the_service_runs_on_the_core_of_the_data_path() {
             return;
         };
         let (sender, service) = mpsc::channel();
-        let mut builder = NodeBuilder::for_member(&settings, Reporter(Some(sender), 0)).unwrap();
+        let mut builder = NodeBuilder::new()
+            .unwrap()
+            .with_member(&settings, Reporter(Some(sender), 0))
+            .unwrap();
         let [beside, own] = [
             ("beside", AgentThread::Beside("receiver")),
             ("own", AgentThread::Own(IdleStrategy::BACKOFF)),
@@ -189,7 +195,10 @@ fn the_data_path_is_neither_split_nor_shares_its_core() {
         let Some((settings, core)) = with_data_path_core(&fixture) else {
             return;
         };
-        let mut builder = NodeBuilder::for_member(&settings, Reporter(None, 0)).unwrap();
+        let mut builder = NodeBuilder::new()
+            .unwrap()
+            .with_member(&settings, Reporter(None, 0))
+            .unwrap();
         let (refusal, expected) = if is_split {
             let node = builder.invoke(&settings.process, &["consensus*"]);
             (node.err(), "is not invoked; call `invoke_data_path`")
@@ -227,7 +236,10 @@ impl Agent for Troubled {
 fn the_errors_of_each_agent_are_counted_under_its_role() {
     let fixture = Fixture::new("user-agent-errors");
     let settings = settings(&fixture, ThreadingMode::Shared);
-    let mut builder = NodeBuilder::for_member(&settings, Reporter(None, 0)).unwrap();
+    let mut builder = NodeBuilder::new()
+        .unwrap()
+        .with_member(&settings, Reporter(None, 0))
+        .unwrap();
     for (role, thread, cycles) in [
         ("beside", AgentThread::Beside("service"), 0),
         ("namesake", AgentThread::Beside("service"), 2),
@@ -252,7 +264,10 @@ fn the_errors_of_each_agent_are_counted_under_its_role() {
 fn a_role_or_a_place_that_cannot_be_is_refused_with_what_is_allowed() {
     let fixture = Fixture::new("user-roles");
     let settings = settings(&fixture, ThreadingMode::Shared);
-    let mut builder = NodeBuilder::for_member(&settings, Reporter(None, 0)).unwrap();
+    let mut builder = NodeBuilder::new()
+        .unwrap()
+        .with_member(&settings, Reporter(None, 0))
+        .unwrap();
     let mut add = |role, thread| builder.add_agent(&settings, role, thread, |_| Reporter(None, 0));
     let beside = AgentThread::Beside("service");
     add("gateway", beside).unwrap();

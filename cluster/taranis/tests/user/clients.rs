@@ -55,7 +55,10 @@ pub fn start_with(
 ) -> (Running, SharedClient) {
     let settings = settings_of(place);
     launch(
-        NodeBuilder::for_member(&settings, service).unwrap(),
+        NodeBuilder::new()
+            .unwrap()
+            .with_member(&settings, service)
+            .unwrap(),
         &settings,
     )
 }
@@ -262,7 +265,10 @@ fn a_blocking_client_that_is_dropped_frees_its_session_and_its_place_among_the_c
     let place = Fixture::new("user-dropped");
     let mut settings = settings_of(&place);
     settings.set("cluster.max_callers", "1").unwrap();
-    let builder = NodeBuilder::for_member(&settings, Lengths).unwrap();
+    let builder = NodeBuilder::new()
+        .unwrap()
+        .with_member(&settings, Lengths)
+        .unwrap();
     let (_node, client) = launch(builder, &settings);
     for _ in 0..3 {
         let options = cluster_client(&place).exactly_once();
@@ -417,8 +423,14 @@ fn three_members_run_in_one_process_until_they_are_stopped() {
             .with_term_length(Bytes(1 << 20))
     });
     let supervisor = Supervisor::without_signals();
+    let run = |settings: &NodeSettings| {
+        supervisor.run(|builder| {
+            let builder = builder.with_member(settings, Lengths)?;
+            builder.run(&settings.process)?.wait()
+        })
+    };
     let reasons = thread::scope(|scope| {
-        let running = scope.spawn(|| supervisor.run_members(&settings, || Lengths));
+        let running = settings.each_ref().map(|it| scope.spawn(|| run(it)));
         let stopper = Stopper(&supervisor);
         let driver = Context::new(settings[0].aeron_dir());
         let launch = || SharedClient::launch(driver.clone(), Handlers::default()).ok();
@@ -432,14 +444,8 @@ fn three_members_run_in_one_process_until_they_are_stopped() {
         assert_eq!(cluster.request(b"2").unwrap(), [0; 2]);
         cluster.close();
         drop(stopper);
-        running.join().unwrap().unwrap()
+        running.map(|it| it.join().unwrap().unwrap())
     });
     let whys: Vec<_> = reasons.iter().map(|reason| &reason.why).collect();
     assert_eq!(whys, ["the test is over"; 3]);
-
-    // A member that cannot start stops the others.
-    let failing = [settings[0].clone(), settings[1].clone().with_member_id(7)];
-    let ended = Supervisor::without_signals().run_members(&failing, || Lengths);
-    let error = ended.unwrap_err().to_string();
-    assert!(error.contains("member_id=`7`"), "{error}");
 }

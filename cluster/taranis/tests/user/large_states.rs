@@ -13,7 +13,10 @@ use taranis::{
     cluster::{ClientSession, Cluster, ClusteredService, Rejection, ServiceError, Snapshot},
     typed::{Context, Data, Service, Typed, encode},
 };
-use taranis_cluster::admin::local::{AdminCommand, Member};
+use taranis_cluster::{
+    admin::local::{AdminCommand, Member},
+    service::typed::types_of,
+};
 use taranis_runtime::testing::{TIMEOUT, until, wait_for};
 
 use crate::{
@@ -147,7 +150,7 @@ impl ClusteredService for Timed {
     }
 
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
-        let (durations, typed) = (self.1.clone(), self.0.__typed(1).unwrap());
+        let (durations, typed) = (self.1.clone(), types_of(&self.0, 1).unwrap());
         drop(timed(&durations, || {
             (typed.hash(32 << 10), typed.hash_of_clone())
         }));

@@ -114,7 +114,7 @@ pub(super) fn check_totals(nodes: &Nodes, total: i64) {
         let refused = versus_old(log, Build::Versioned).unwrap_err();
         assert!(matches!(
             refused,
-            ReplayError::Service(ContainerError::Version { version: 2, .. })
+            ReplayError::Service(cause) if matches!(cause.downcast_ref(), Some(ContainerError::Version { version: 2, .. }))
         ));
     }
 

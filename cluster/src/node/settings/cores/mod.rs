@@ -258,7 +258,7 @@ impl Threading {
         if misfits.is_empty() {
             Ok(())
         } else {
-            Err(NodeError::Layout(misfits))
+            Err(NodeError::layout(misfits))
         }
     }
 

@@ -3,7 +3,10 @@
 use super::*;
 use crate::{
     module::monitoring::counters::TRANSFER_OBSTACLE,
-    service::typed::{Exchange, Hashing, MessageKind, StateHash, TypedService, Verdict, Work},
+    service::typed::{
+        Exchange, Hashing, MessageKind, ServiceTypes, StateHash, TypedService, Verdict, Work,
+        service_types,
+    },
 };
 
 /// A typed service whose state has a digest only if `IS_CHECKED`.
@@ -12,8 +15,8 @@ struct Hashed<const IS_CHECKED: bool>(Counting);
 impl<const IS_CHECKED: bool> ClusteredService for Hashed<IS_CHECKED> {
     forward_messages!();
 
-    fn __typed(&self, _: u16) -> Option<&dyn TypedService> {
-        Some(self)
+    fn types(&self, _: u16) -> Option<ServiceTypes<'_>> {
+        Some(service_types(self))
     }
 }
 

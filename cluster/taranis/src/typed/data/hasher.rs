@@ -4,7 +4,7 @@
 
 use std::{any::type_name, fmt, mem};
 
-use taranis_cluster::{output::mix, service::typed::StateHash};
+use taranis_cluster::{consensus::output::mix, service::typed::StateHash};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Data, Form, Writer};

@@ -75,24 +75,22 @@ use super::shape::ShapeBuilder;
             `#[data(skip)]`"
 )]
 pub trait Data: Sized + 'static {
-    #[doc(hidden)]
+    /// Writes the value. Like the other methods, it is [for derived code](super::derived).
     fn write<W: Writer>(&self, to: &mut W);
 
-    #[doc(hidden)]
+    /// Reads a value that has at most `depth` levels.
     fn read(from: &mut Reader<'_>, depth: Depth) -> Result<Self, Invalid>;
 
     /// Adds the type's shape, and returns its node.
-    #[doc(hidden)]
     fn shape(shapes: &mut ShapeBuilder) -> usize;
 
-    /// Bytes override this and the next two, to be copied at once.
-    #[doc(hidden)]
+    /// Writes values without their count. Bytes override this and the next two, to be copied at once.
     #[inline]
     fn write_slice<W: Writer>(items: &[Self], to: &mut W) {
         to.each(items.iter(), |to, it| it.write(to));
     }
 
-    #[doc(hidden)]
+    /// Reads a count, and that many values.
     #[inline]
     fn read_vec(from: &mut Reader<'_>, depth: Depth) -> Result<Vec<Self>, Invalid> {
         let (length, depth) = (from.length()?, depth.below()?);
@@ -103,7 +101,7 @@ pub trait Data: Sized + 'static {
         Ok(items)
     }
 
-    #[doc(hidden)]
+    /// Reads `N` values.
     #[inline]
     fn read_array<const N: usize>(
         from: &mut Reader<'_>,

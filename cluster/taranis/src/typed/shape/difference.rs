@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
-use taranis_cluster::output::{hash, mix};
+use taranis_cluster::consensus::output::{hash, mix};
 
 use super::{Node, Part, Shapes, Style};
 use crate::typed::{

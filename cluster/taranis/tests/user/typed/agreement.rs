@@ -60,7 +60,10 @@ fn start_two(
     let mut settings = settings_of(place);
     settings.cluster.context.rules = taranis_runtime::config::Setting::parse(rules).unwrap();
     settings.cluster.context.service_count = 2;
-    let mut builder = NodeBuilder::for_member(&settings, first).unwrap();
+    let mut builder = NodeBuilder::new()
+        .unwrap()
+        .with_member(&settings, first)
+        .unwrap();
     (builder.add_service_as(&settings, 1, Box::new(second))).unwrap();
     launch(builder, &settings)
 }

@@ -1,11 +1,8 @@
 //! Tests against the shapes that are recorded in format 6 for the types below. Never regenerate them.
 //! With serde, `id` had the alias `old`, `Branch` had `Node`, and `Bid` had `Buy`.
 
-use taranis::{
-    cluster::ClusteredService as _,
-    typed::{Service, Typed},
-};
-use taranis_cluster::service::typed::{Exchange, Verdict};
+use taranis::typed::{Service, Typed};
+use taranis_cluster::service::typed::{Exchange, Verdict, types_of};
 
 use self::types::*;
 
@@ -79,13 +76,13 @@ const PAYMENT: &[u8] = b"\x07\x04\x02\x00\x01\x00\x02\x01\x0c\x04\x00\x04\x02\x0
 
 fn stored<S: Service>(recorded: &[u8]) -> String {
     let service = Typed::<S>::default();
-    let typed = service.__typed(1).unwrap();
+    let typed = types_of(&service, 1).unwrap();
     typed.compare_with_stored(recorded).to_string()
 }
 
 fn activated<S: Service>(recorded: &[u8]) -> [Verdict; 2] {
     let service = Typed::<S>::default();
-    let typed = service.__typed(1).unwrap();
+    let typed = types_of(&service, 1).unwrap();
     typed.compare_with_client(recorded, Exchange::Requests)
 }
 
@@ -123,7 +120,7 @@ fn an_activation_is_first_judged_as_the_release_does() {
 #[test]
 fn damaged_shapes_are_never_a_panic_and_missing_ones_are_not_checked() {
     let service = Typed::<Of<Side<u8>>>::default();
-    let typed = service.__typed(1).unwrap();
+    let typed = types_of(&service, 1).unwrap();
     for shapes in [PLAIN, SIDE, typed.shapes()] {
         for at in 0..shapes.len() {
             let cut = typed.compare_with_stored(&shapes[..at]);

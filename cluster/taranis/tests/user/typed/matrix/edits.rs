@@ -11,11 +11,11 @@ use std::{
 
 use fastrand::Rng;
 use taranis::{
-    cluster::{ClusteredService as _, Rejection},
+    cluster::Rejection,
     testing::{Failure, FailureKind, TestCluster},
     typed::{Context, Data, Service, TestClient, Typed, decode, encode, service_test},
 };
-use taranis_cluster::service::typed::{Exchange, Verdict};
+use taranis_cluster::service::typed::{Exchange, Verdict, types_of};
 
 use self::Outcome::*;
 use super::{Expected, Expected::*, types::*, values::Row};
@@ -220,14 +220,14 @@ types! {
 /// Returns the verdicts on a build and on a client whose requests were `recorded` otherwise.
 fn verdicts<T: Data>(recorded: &[u8]) -> [Verdict; 2] {
     let service = Typed::<Taking<T>>::default();
-    let typed = service.__typed(1).unwrap();
+    let typed = types_of(&service, 1).unwrap();
     let [_, client] = typed.compare_with_client(recorded, Exchange::Requests);
     [typed.compare_with_stored(recorded), client]
 }
 
 fn cross<T: Row>(expected: Expected) {
     let old = Typed::<Taking<Around<T>>>::default();
-    let recorded = old.__typed(1).unwrap().shapes();
+    let recorded = types_of(&old, 1).unwrap().shapes();
     let is_sound = matches!(expected, Sound);
     let [wider_build, wider_client] = verdicts::<Around<T, i64>>(recorded);
     for verdict in verdicts::<Edited<T>>(recorded)

@@ -62,7 +62,7 @@ impl Random {
 
     const fn word(&mut self) -> u64 {
         self.state += 1;
-        taranis_cluster::output::mix(self.state.wrapping_mul(0x9E37_79B9_7F4A_7C15), 1)
+        taranis_cluster::consensus::output::mix(self.state.wrapping_mul(0x9E37_79B9_7F4A_7C15), 1)
     }
 
     /// Returns a value. One in four is a chain of about the depth that a message may have.

@@ -1,10 +1,10 @@
 //! What a release makes of the types and of their values, as a text.
 
 use taranis::{
-    cluster::{ClusteredService as _, Rejection},
+    cluster::Rejection,
     typed::{Context, Service, Typed, decode, encode},
 };
-use taranis_cluster::output::hash;
+use taranis_cluster::{consensus::output::hash, service::typed::types_of};
 
 use super::{
     random::Random,
@@ -55,7 +55,7 @@ pub fn sample(seed: u64) -> (Tree, Vec<Vec<u8>>) {
 /// values and how many damaged copies decode, and a hash of what they decode to.
 pub fn transcript() -> String {
     let service = Typed::<Unit>::default();
-    let shapes = service.__typed(1).unwrap().shapes();
+    let shapes = types_of(&service, 1).unwrap().shapes();
     let line = |bytes: &[u8]| format!("{}\n", bytes.escape_ascii());
     let mut text: String = shapes.chunks(32).map(line).collect();
     for first in (0..SEEDS).step_by(BATCH as usize) {
