@@ -105,4 +105,4 @@ pub mod testing;
 
 /// The `tracing` target for events that are not errors but that an operator should see, such as a
 /// change of leader, a wait for another member, or a retry. Its events have the level `info`.
-pub const NOTICE: &str = "taranis_cluster::notice";
+pub(crate) const NOTICE: &str = "taranis_cluster::notice";

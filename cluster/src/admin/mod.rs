@@ -24,7 +24,7 @@ pub(crate) use member::{Access, AdminAgent};
 pub(crate) use settings::AdminSettings;
 
 /// The environment variable from which `taranis cluster` takes `NAME:PASSWORD`.
-pub const CREDENTIALS_VARIABLE: &str = "TARANIS_ADMIN_CREDENTIALS";
+pub(crate) const CREDENTIALS_VARIABLE: &str = "TARANIS_ADMIN_CREDENTIALS";
 
 /// The term length of both streams, which is the smallest that Aeron allows.
 const TERM_LENGTH: i32 = 65_536;

@@ -41,7 +41,7 @@ const SOON_NS: i64 = 1_000_000;
 /// Like a [`ConsensusModule`](crate::module::ConsensusModule), it uses an Aeron client whose
 /// conductor runs elsewhere, and it takes that module's place in a process with a driver and an
 /// archive. [`NodeBuilder::add_backup`](crate::node::NodeBuilder::add_backup) sets all of this up.
-pub struct ClusterBackup {
+pub(crate) struct ClusterBackup {
     name: String,
     stage: Stage,
     /// The mark file, in which tools read the node's heartbeat and errors.
@@ -63,7 +63,7 @@ impl ClusterBackup {
     ///
     /// # Errors
     /// Returns [`BackupError::NotSet`] if no consensus endpoint is configured.
-    pub fn new(
+    pub(crate) fn new(
         aeron: Aeron,
         (backup, module, archive): (BackupContext, ModuleContext, ArchiveContext),
         log: RecordingLog,
@@ -94,7 +94,7 @@ impl ClusterBackup {
     /// Sets the credentials with which this node authenticates to members and answers their
     /// challenges. They take precedence over the `credentials` setting.
     #[must_use]
-    pub fn with_credentials(mut self, credentials: Option<Credentials>) -> Self {
+    pub(crate) fn with_credentials(mut self, credentials: Option<Credentials>) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.contexts.credentials = credentials;
         }
@@ -103,7 +103,7 @@ impl ClusterBackup {
 
     /// Sets the credentials for the local archive and the members' archives.
     #[must_use]
-    pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
+    pub(crate) fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.contexts.archive.set_credentials(credentials);
         }

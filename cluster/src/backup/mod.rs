@@ -8,7 +8,7 @@
 //!                                                    └─► Live: finds the leadership terms
 //! ```
 //!
-//! Start reading at the agent, [`ClusterBackup`]. It never blocks: each step is a state that is
+//! Start reading at the agent, `ClusterBackup`. It never blocks: each step is a state that is
 //! polled once per duty cycle. `recording.log` lists only snapshots that have been copied
 //! completely and terms whose first event has been recorded. A failed step or a crash therefore
 //! leaves the earlier copy usable, and a restarted process resumes from it. Only retention deletes
@@ -48,7 +48,7 @@ mod start;
 mod stored;
 mod watch;
 
-pub use agent::ClusterBackup;
+pub(crate) use agent::ClusterBackup;
 pub use context::{BackupContext, ReplayStart, SourceType};
 pub(crate) use counters::{BACKUP_DIVERGED, BACKUP_LAG, BackupState};
 pub use error::BackupError;

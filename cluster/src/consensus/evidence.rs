@@ -3,7 +3,7 @@
 
 /// The type of message that carried a progress report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// A `CanvassPosition` message.
     Canvass,
     /// A `Vote` message. It counts only in elections, not towards the commit position.
@@ -18,27 +18,27 @@ pub enum Kind {
 /// The latest progress report of one member. A later report replaces it, even if its position is
 /// lower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FollowerProgress {
+pub(crate) struct FollowerProgress {
     /// The type of message that carried the report.
-    pub kind: Kind,
+    pub(crate) kind: Kind,
     /// The `logLeadershipTermId` of a canvass or vote, or the `leadershipTermId` of other messages.
-    pub term: i64,
+    pub(crate) term: i64,
     /// The log position up to which the member has recorded.
-    pub position: i64,
+    pub(crate) position: i64,
     /// The time at which the report was received, on the monotonic clock.
-    pub at_ns: i64,
+    pub(crate) at_ns: i64,
     /// The member's promise: the highest term that it has been a candidate in, granted a vote in or
     /// followed. For an `AppendPosition`, this is the message's term.
-    pub promise: i64,
+    pub(crate) promise: i64,
     /// The protocol version from a canvass or vote request. For other messages, it is the member's
     /// last known version.
-    pub protocol_version: i32,
+    pub(crate) protocol_version: i32,
 }
 
 impl FollowerProgress {
     /// Returns how up to date the member's log is, for comparison in elections.
     #[must_use]
-    pub const fn rank(&self) -> Rank {
+    pub(crate) const fn rank(&self) -> Rank {
         Rank {
             term: self.term,
             position: self.position,
@@ -49,9 +49,9 @@ impl FollowerProgress {
 /// How up to date a log is. Logs are ordered by last term, then by position (spec 09 §11.3
 /// `compareLog`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Rank {
+pub(crate) struct Rank {
     /// The term of the recording log's last `TERM` entry, or -1 if there is none.
-    pub term: i64,
+    pub(crate) term: i64,
     /// The append position in bytes.
-    pub position: i64,
+    pub(crate) position: i64,
 }

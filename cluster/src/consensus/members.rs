@@ -47,7 +47,7 @@ pub struct Members(Vec<Member>);
 
 impl Members {
     /// A description of the format that [`FromStr`] accepts, for use in error messages.
-    pub const ALLOWED: &str = "members `id,ingress,consensus,log,catchup,archive`, joined by `|`: ids from 0, none twice, endpoints host:port";
+    pub(crate) const ALLOWED: &str = "members `id,ingress,consensus,log,catchup,archive`, joined by `|`: ids from 0, none twice, endpoints host:port";
 
     /// Creates a list that keeps the given order. Returns `None` if `members` is empty, an id is
     /// negative or duplicated, or an endpoint is not `host:port`.

@@ -8,7 +8,7 @@ pub(crate) mod checkpoint;
 pub mod codecs;
 pub mod diverged;
 pub(crate) mod dropped;
-pub mod evidence;
+pub(crate) mod evidence;
 pub(crate) mod exactly_once;
 pub(crate) mod identity;
 pub(crate) mod known_nodes;

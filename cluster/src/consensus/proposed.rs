@@ -34,7 +34,7 @@ impl TermProposed {
 
     /// Returns the candidate term.
     #[must_use]
-    pub const fn candidate_term(self) -> i64 {
+    pub(crate) const fn candidate_term(self) -> i64 {
         self.0
     }
 }

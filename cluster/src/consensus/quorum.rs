@@ -14,7 +14,7 @@ use super::{
 
 /// Proof that a quorum has recorded the log up to a position, so that this data cannot be lost.
 ///
-/// A leader gets it from [`quorum`] once a quorum has adopted its term. On a follower, it is the
+/// A leader gets it from `quorum` once a quorum has adopted its term. On a follower, it is the
 /// smaller of the leader's commit position and the follower's recorded position. In a service, it
 /// comes from the single reader of the commit counter.
 ///
@@ -63,51 +63,51 @@ impl Committed {
 
 /// Returns the quorum size for a cluster with the given number of members.
 #[must_use]
-pub const fn threshold(members: usize) -> usize {
+pub(crate) const fn threshold(members: usize) -> usize {
     (members >> 1) + 1
 }
 
 /// The inputs to a leader's quorum calculation.
 #[derive(Clone, Copy, Debug)]
-pub struct Question<'a> {
+pub(crate) struct Question<'a> {
     /// The consensus rules to apply.
-    pub rules: Rules,
+    pub(crate) rules: Rules,
     /// The latest report of each member. The entry at index `own` is ignored.
-    pub members: &'a [Option<FollowerProgress>],
+    pub(crate) members: &'a [Option<FollowerProgress>],
     /// The index of this member in `members`.
-    pub own: usize,
+    pub(crate) own: usize,
     /// The position up to which this member has recorded the log.
-    pub append: Recorded,
+    pub(crate) append: Recorded,
     /// Proof that the leader has written its term to `recording.log`, or `None` until then. Except
     /// under Aeron's rules, the leader counts towards the quorum only with this proof.
-    pub own_term: Option<TermOnDisk>,
+    pub(crate) own_term: Option<TermOnDisk>,
     /// The leader's term.
-    pub term: i64,
+    pub(crate) term: i64,
     /// The log position at which the term begins.
-    pub base: i64,
+    pub(crate) base: i64,
     /// Whether an earlier calculation in this term has already found that a quorum has adopted the
     /// term (`Quorum::gate`).
-    pub gate_was_open: bool,
+    pub(crate) gate_was_open: bool,
     /// The current time on the monotonic clock.
-    pub now_ns: i64,
+    pub(crate) now_ns: i64,
     /// Aeron's `leaderHeartbeatTimeout`. Reports older than this are ignored.
-    pub timeout_ns: i64,
+    pub(crate) timeout_ns: i64,
 }
 
 /// The result of a quorum calculation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quorum {
     /// The position that a quorum has recorded, capped at the leader's own recorded position.
-    pub position: i64,
+    pub(crate) position: i64,
     /// The number of active members, including the leader, that have adopted the term and recorded
     /// the log up to its base position.
-    pub adopted: usize,
+    pub(crate) adopted: usize,
     /// The number of members that have reported within the timeout, plus the leader.
-    pub active: usize,
+    pub(crate) active: usize,
     /// Whether the leader's gate is open, which happens once a quorum has adopted its term. Only
     /// then may the leader publish, apply and answer beyond the position that it already knows to
     /// be committed (§19.4 G).
-    pub gate: bool,
+    pub(crate) gate: bool,
     base: i64,
     rules: Rules,
 }
@@ -125,7 +125,7 @@ impl Quorum {
 /// Calculates the quorum from the members' reports. It does not allocate. Its time is quadratic in
 /// the number of members, which is small.
 #[must_use]
-pub fn quorum(question: &Question<'_>) -> Quorum {
+pub(crate) fn quorum(question: &Question<'_>) -> Quorum {
     let needed = threshold(question.members.len());
     let positions = |index: usize| position_of(question, index);
     let reached_by = |position: i64| {

@@ -25,7 +25,7 @@ impl Rules {
     /// terms, persist a term before reporting it, and commit only after a quorum has stored the
     /// leader's term and recorded the log up to its start.
     #[must_use]
-    pub const fn is_strict_or_mixed(self) -> bool {
+    pub(crate) const fn is_strict_or_mixed(self) -> bool {
         match self {
             Self::Aeron => false,
             Self::Mixed | Self::Strict => true,
@@ -60,9 +60,9 @@ pub struct FromMemory(());
 
 /// The `protocolVersion` of a Java member (1.0.0). Seeing it disables rule M of §19.4, under which
 /// a simple majority of votes wins an election at once.
-pub const PROTOCOL_JAVA: i32 = 65_536;
+pub(crate) const PROTOCOL_JAVA: i32 = 65_536;
 /// The `protocolVersion` of a member that follows the stricter rules of §19.4 (1.0.1).
-pub const PROTOCOL_TARANIS: i32 = 65_537;
+pub(crate) const PROTOCOL_TARANIS: i32 = 65_537;
 
 impl FromMemory {
     /// Returns permission to report a term that is only in memory, as Aeron's followers do. Returns

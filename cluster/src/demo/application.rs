@@ -6,35 +6,35 @@
 #[derive(Clone, Copy, Debug)]
 pub struct Application {
     /// The minimum length of a request in bytes. The demo fills the padding that follows.
-    pub request_min: usize,
+    pub(crate) request_min: usize,
     /// Encodes a request with the given id and an arbitrary value. It is `size` bytes long, but no
     /// shorter than `request_min`.
-    pub request: fn(id: i64, value: i64, size: usize) -> Vec<u8>,
+    pub(crate) request: fn(id: i64, value: i64, size: usize) -> Vec<u8>,
     /// Decodes a response, or returns `None` if the bytes are not a response.
-    pub answer: fn(&[u8]) -> Option<Answered>,
+    pub(crate) answer: fn(&[u8]) -> Option<Answered>,
     /// Updates the service's digest with one request. The arguments are the previous digest and the
     /// request's sequence number, id and bytes.
-    pub digest: fn(u64, i64, i64, &[u8]) -> u64,
+    pub(crate) digest: fn(u64, i64, i64, &[u8]) -> u64,
     /// The type ids of the service's counters.
-    pub counters: CounterTypes,
+    pub(crate) counters: CounterTypes,
 }
 
 /// The fields of a response that the demo needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Answered {
+pub(crate) struct Answered {
     /// The id of the request.
-    pub id: i64,
+    pub(crate) id: i64,
     /// The sequence number that the service gave the request, starting at 1.
-    pub number: i64,
+    pub(crate) number: i64,
 }
 
 /// The type ids of the counters that the service publishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CounterTypes {
+pub(crate) struct CounterTypes {
     /// The counter of applied requests. The service must update it after the other two.
-    pub count: i32,
+    pub(crate) count: i32,
     /// The counter that holds the digest of all applied requests.
-    pub digest: i32,
+    pub(crate) digest: i32,
     /// The counter that holds the log position after the last applied request.
-    pub position: i32,
+    pub(crate) position: i32,
 }

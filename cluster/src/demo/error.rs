@@ -84,13 +84,13 @@ pub enum DemoError {
 
 impl DemoError {
     /// Returns a closure for `map_err` that wraps an I/O error with the description `what`.
-    pub fn system(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
+    pub(crate) fn system(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         let what = what.into();
         |cause| Self::System { what, cause }
     }
 
     /// Returns whether the error was caused by invalid flags or settings.
-    pub fn is_config_error(&self) -> bool {
+    pub(crate) fn is_config_error(&self) -> bool {
         match self {
             Self::NotEmpty(_) => true,
             Self::Driver(error) => error.is_config_error(),

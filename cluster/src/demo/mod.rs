@@ -35,10 +35,13 @@ mod soak;
 pub(crate) mod verify;
 pub(crate) mod workload;
 
-pub use application::{Answered, Application, CounterTypes};
+pub use application::Application;
+pub(crate) use application::{Answered, CounterTypes};
 pub use error::DemoError;
 pub use options::{Options, Sizes};
-pub use report::{Percentiles, Report};
-pub use run::{run, run_with_replacement};
-pub use soak::{SoakReport, soak};
-pub use verify::{ServiceState, Verdict};
+pub use report::Report;
+pub use run::run;
+pub(crate) use run::run_with_replacement;
+pub(crate) use soak::soak;
+pub(crate) use verify::ServiceState;
+pub use verify::Verdict;

@@ -45,7 +45,7 @@ impl Sizes {
     ///
     /// # Errors
     /// Returns a description of the allowed values if the text is malformed or out of range.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let allowed = || format!("expected MIN..MAX with {SIZE_MIN} <= MIN <= MAX <= {SIZE_MAX}");
         let (min, max) = text.split_once("..").ok_or_else(allowed)?;
         let sizes = Self {

@@ -15,56 +15,56 @@ use crate::admin::output::{Cell, bytes, grouped, time};
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// The number of bids in the run.
-    pub messages: u64,
+    pub(crate) messages: u64,
     /// The total size of all bids, in bytes.
     pub bytes: u64,
     /// The time from starting the last node until a leader was elected.
-    pub election_ms: i64,
+    pub(crate) election_ms: i64,
     /// The member id of the first leader.
     pub first_leader: usize,
     /// The member id of the leader that was killed.
-    pub killed: usize,
+    pub(crate) killed: usize,
     /// The member id of the leader that replaced it.
     pub second_leader: usize,
     /// The time from killing the leader until the next bid was committed.
-    pub failover_ms: i64,
+    pub(crate) failover_ms: i64,
     /// The time from restarting the killed node until it had caught up with the live log.
-    pub catchup_ms: i64,
+    pub(crate) catchup_ms: i64,
     /// The member id of the follower whose files were deleted.
-    pub wiped: usize,
+    pub(crate) wiped: usize,
     /// The time from restarting the wiped follower until it had caught up.
-    pub healing_ms: i64,
+    pub(crate) healing_ms: i64,
     /// Whether the leader had already purged the start of its log, so that the wiped follower
     /// recovered from the leader's snapshot and the log after it.
-    pub is_from_snapshot: bool,
+    pub(crate) is_from_snapshot: bool,
     /// The number of bids that were sent more than once.
     pub repeats: u64,
     /// The round-trip times of the bids that no leader change affected.
-    pub steady: Percentiles,
+    pub(crate) steady: Percentiles,
     /// The round-trip times of all bids.
-    pub all: Percentiles,
+    pub(crate) all: Percentiles,
     /// The machine's latency floor: the time of four plain UDP hops between blocking threads. A bid
     /// and its response take the same number of hops.
-    pub floor: Percentiles,
+    pub(crate) floor: Percentiles,
     /// The final state of the service on the member with the lowest id.
-    pub first_state: Option<ServiceState>,
+    pub(crate) first_state: Option<ServiceState>,
     /// The result of the verification.
     pub verdict: Verdict,
 }
 
 /// Percentiles of round-trip time, in microseconds. A bid is timed from when it was due.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Percentiles {
+pub(crate) struct Percentiles {
     /// The median.
-    pub p50: u64,
+    pub(crate) p50: u64,
     /// The 90th percentile.
-    pub p90: u64,
+    pub(crate) p90: u64,
     /// The 99th percentile.
-    pub p99: u64,
+    pub(crate) p99: u64,
     /// The 99.9th percentile.
-    pub p999: u64,
+    pub(crate) p999: u64,
     /// The maximum.
-    pub max: u64,
+    pub(crate) max: u64,
 }
 
 impl Percentiles {

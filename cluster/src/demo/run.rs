@@ -46,7 +46,7 @@ pub fn run(
 ///
 /// # Errors
 /// As for [`run`].
-pub fn run_with_replacement(
+pub(crate) fn run_with_replacement(
     options: &Options,
     application: &Application,
     output: &mut dyn Write,

@@ -41,21 +41,21 @@ const LOG_MORE: u64 = 16 << 20;
 
 /// The result of a soak test.
 #[derive(Clone, Debug, Default)]
-pub struct SoakReport {
+pub(crate) struct SoakReport {
     /// The duration of the test in minutes.
-    pub minutes: u32,
+    pub(crate) minutes: u32,
     /// The number of times that the leader was killed.
-    pub kills: u32,
+    pub(crate) kills: u32,
     /// The number of snapshots that the cluster took.
-    pub snapshots: u32,
+    pub(crate) snapshots: u32,
     /// The longest time from killing a leader until the next bid was committed.
-    pub failover_ms: i64,
+    pub(crate) failover_ms: i64,
     /// The peak private memory of any node in bytes, in the second and last quarters of the test.
-    pub memory: (u64, u64),
+    pub(crate) memory: (u64, u64),
     /// The peak archive size of any node in bytes, in the second and last quarters of the test.
-    pub archive: (u64, u64),
+    pub(crate) archive: (u64, u64),
     /// The result of the verification.
-    pub verdict: Verdict,
+    pub(crate) verdict: Verdict,
 }
 
 /// Runs a soak test for `minutes` minutes, writing its progress and report to `output`. Bids that
@@ -65,7 +65,7 @@ pub struct SoakReport {
 /// # Errors
 /// Returns `DemoError` if the test could not be completed, for example because a node exited, a
 /// step timed out or a signal arrived. It cleans up as [`run`](super::run()) does.
-pub fn soak(
+pub(crate) fn soak(
     options: &Options,
     minutes: u32,
     application: &Application,
@@ -220,7 +220,7 @@ impl Load<'_> {
 
 impl SoakReport {
     /// Formats the report as human-readable text.
-    pub fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         let Self {
             minutes,
             kills,

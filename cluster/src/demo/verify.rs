@@ -5,13 +5,13 @@ use super::{application::Application, bids::Bids, workload::Workload};
 
 /// The state that one member's service publishes in its counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ServiceState {
+pub(crate) struct ServiceState {
     /// The number of bids applied.
-    pub count: i64,
+    pub(crate) count: i64,
     /// A digest of the sequence number, id and bytes of every applied bid.
-    pub digest: u64,
+    pub(crate) digest: u64,
     /// The log position after the last applied bid.
-    pub position: i64,
+    pub(crate) position: i64,
 }
 
 /// The result of comparing the client's responses with the members' states.
@@ -20,13 +20,13 @@ pub struct Verdict {
     /// The number of bids that were answered.
     pub acknowledged: u64,
     /// The number of unanswered bids, plus the most answered bids that any one member is missing.
-    pub lost: u64,
+    pub(crate) lost: u64,
     /// The number of bids applied more than once, or sequence numbers assigned more than once.
-    pub duplicated: u64,
+    pub(crate) duplicated: u64,
     /// Whether all members have the digest that the client computed, at the same log position.
-    pub digest_equal: bool,
+    pub(crate) digest_equal: bool,
     /// A description of each difference. It is empty if the verification passed.
-    pub differences: Vec<String>,
+    pub(crate) differences: Vec<String>,
 }
 
 impl Verdict {

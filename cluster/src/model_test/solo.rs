@@ -71,18 +71,7 @@ struct SingleCoreRunner {
 impl SingleCoreRunner {
     fn new() -> Self {
         let settings = Settings::new(1, vec![1, 2, 3]);
-        let member = ModelMember {
-            archive_owner: None,
-            index: 0,
-            settings,
-            disk: Disk::default(),
-            process: None,
-            copies: Vec::new(),
-            life: 0,
-            asleep_until: 0,
-            log_stalls_until: 0,
-            hears_no_roster_until: 0,
-        };
+        let member = ModelMember::new(0, settings);
         Self {
             member,
             replication: None,

@@ -7,11 +7,11 @@ use std::str::FromStr;
 #[error("line {line}: {text:?}: {rule}")]
 pub struct ScriptError {
     /// The line number, starting at 1.
-    pub line: usize,
+    pub(crate) line: usize,
     /// The text of the line.
-    pub text: String,
+    pub(crate) text: String,
     /// A description of what is wrong or what is allowed.
-    pub rule: &'static str,
+    pub(crate) rule: &'static str,
 }
 
 pub(crate) type Parsed<T> = Result<T, &'static str>;

@@ -39,26 +39,7 @@ const REMOVED: &str = "stopped because it was removed from its cluster; its file
 /// The module uses an Aeron client whose conductor is run elsewhere: earlier in the same thread's
 /// duty cycle, or on another thread. The same applies to the node's driver, archive and services.
 /// The module never blocks on any of them, and keeps polling its streams while it waits.
-///
-/// ```no_run
-/// use taranis_archive::client::ArchiveContext;
-/// use taranis_cluster::module::{ConsensusModule, ModuleContext, ModuleFiles};
-/// # use taranis_runtime::io::Disk;
-/// # use taranis_transport::client::Aeron;
-///
-/// # fn make(aeron: Aeron, disk: &mut dyn Disk) -> Result<(), Box<dyn std::error::Error>> {
-/// let context = ModuleContext {
-///     members: Some("0,host:9002,host:9003,host:9004,host:0,host:8010".parse()?),
-///     ..ModuleContext::default()
-/// };
-/// let files = ModuleFiles::open(disk, &context.dir, 0)?;
-/// let module = ConsensusModule::new(aeron, (context, ArchiveContext::default()), files, None)?;
-/// // … an agent for a thread, or an invoker
-/// # drop(module);
-/// # Ok(())
-/// # }
-/// ```
-pub struct ConsensusModule {
+pub(crate) struct ConsensusModule {
     name: String,
     stage: Stage,
     /// The mark file, through which tools find and monitor the module.
@@ -90,7 +71,7 @@ impl ConsensusModule {
     /// # Errors
     /// [`ModuleError::Setting`] if a setting is invalid, and [`ModuleError::Contradiction`] if
     /// settings conflict.
-    pub fn new(
+    pub(crate) fn new(
         aeron: Aeron,
         (context, archive): (ModuleContext, ArchiveContext),
         files: ModuleFiles,
@@ -117,7 +98,7 @@ impl ConsensusModule {
     /// Makes the module halt its node when an operator shuts the cluster down, or when the node
     /// needs a restart. Use this if the process exists to run the module.
     #[must_use]
-    pub fn with_halt(mut self, halt: Halt) -> Self {
+    pub(crate) fn with_halt(mut self, halt: Halt) -> Self {
         self.on_termination = Some(halt);
         self
     }
@@ -163,7 +144,7 @@ impl ConsensusModule {
 
     /// Sets the directory of the local archive, so that error messages can name it.
     #[must_use]
-    pub fn with_archive_in(mut self, directory: PathBuf) -> Self {
+    pub(crate) fn with_archive_in(mut self, directory: PathBuf) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.archive_dir = directory;
         }
@@ -172,7 +153,7 @@ impl ConsensusModule {
 
     /// Sets how clients are authenticated and authorised.
     #[must_use]
-    pub fn with_access_control(mut self, access_control: AccessControl) -> Self {
+    pub(crate) fn with_access_control(mut self, access_control: AccessControl) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.access_control = access_control;
         }
@@ -182,7 +163,7 @@ impl ConsensusModule {
     /// Sets the credentials that the module presents to its own archive and to those of other
     /// members. With `None`, it uses the credentials in the archive context.
     #[must_use]
-    pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
+    pub(crate) fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.archive.set_credentials(credentials);
         }

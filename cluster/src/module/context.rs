@@ -212,7 +212,7 @@ settings! {
 
 impl ModuleContext {
     /// Returns a message for each conflict between these settings.
-    pub fn contradictions(&self) -> Vec<String> {
+    pub(crate) fn contradictions(&self) -> Vec<String> {
         let mut faults = Vec::new();
         match &self.members {
             None => faults.push(format!("members is not set; expected {}", Members::ALLOWED)),
@@ -254,7 +254,7 @@ impl ModuleContext {
     /// # Errors
     /// [`ModuleError::Setting`] for the first invalid setting, or [`ModuleError::Contradiction`]
     /// for settings that conflict.
-    pub fn check(&self) -> Result<Members, ModuleError> {
+    pub(crate) fn check(&self) -> Result<Members, ModuleError> {
         let mut taken = self.clone();
         for row in Self::rows() {
             let value = self.get(row.key).unwrap_or_default();
@@ -274,7 +274,7 @@ impl ModuleContext {
 
     /// Returns the contents of the module's mark file, given the driver's directory and the
     /// archive's control stream id.
-    pub fn mark(&self, aeron_dir: &Path, archive_stream_id: i32) -> MarkSpec {
+    pub(crate) fn mark(&self, aeron_dir: &Path, archive_stream_id: i32) -> MarkSpec {
         MarkSpec {
             path: self.dir.join("cluster-mark.dat"),
             component: ClusterComponentType::ConsensusModule,
@@ -298,7 +298,7 @@ impl ModuleContext {
     }
 
     /// Returns the name that identifies the module to its driver and archive, and names its thread.
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("consensus-module-{}-{}", self.cluster_id, self.member_id)
     }
 

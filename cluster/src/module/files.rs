@@ -61,43 +61,30 @@ pub struct ModuleFiles {
 }
 
 impl ModuleFiles {
-    /// Opens and reads the files in a cluster directory, creating the directory if necessary.
-    ///
-    /// At `file_sync_level` 0, a vote counts as written once the operating system has accepted it.
-    /// At levels 1 and 2 it must be fsynced. The log counts as unsynced, because the archive is unknown.
-    ///
-    /// This function blocks, so call it only during startup.
-    ///
-    /// # Errors
-    /// [`ModuleError::File`] if the directory or one of its files cannot be used.
-    pub fn open(
+    /// Opens the files of a static member whose archive is unknown.
+    #[cfg(test)]
+    pub(crate) fn open(
         disk: &mut dyn Disk,
         directory: &Path,
         file_sync_level: u32,
     ) -> Result<Self, ModuleError> {
-        Self::open_with_archive(disk, directory, None, file_sync_level)
+        Self::open_as(disk, (directory, None), file_sync_level, Format::Static)
     }
 
-    /// Opens the files like [`Self::open`], for a module whose archive's directory is also given.
-    /// The member then also notices when the archive's file system may have lost data, and stores
-    /// the cluster's identity in both directories.
+    /// Opens and reads the files in a cluster directory, creating the directory if necessary. It blocks,
+    /// so call it only during startup. `random` is called if the node may need a new incarnation.
+    ///
+    /// At `file_sync_level` 0, a vote counts as written once the operating system has accepted it.
+    /// At levels 1 and 2 it must be fsynced.
+    ///
+    /// The second directory is the archive's. With it, the member notices when the archive's file system
+    /// may have lost data, and stores the cluster's identity in both directories. Without it, the log
+    /// counts as unsynced.
     ///
     /// # Errors
     /// [`ModuleError::File`] if a directory or file cannot be used, and
     /// [`ModuleError::ForeignArchive`] if the two directories belong to different clusters or
     /// members.
-    pub fn open_with_archive(
-        disk: &mut dyn Disk,
-        directory: &Path,
-        archive_directory: Option<&Path>,
-        file_sync_level: u32,
-    ) -> Result<Self, ModuleError> {
-        let directories = (directory, archive_directory);
-        Self::open_as(disk, directories, file_sync_level, Format::Static)
-    }
-
-    /// Opens the files like [`Self::open_with_archive`], for a node with these membership settings.
-    /// `random` is called if the node may need a new incarnation.
     pub(crate) fn open_for(
         disk: &mut dyn Disk,
         directories: (&Path, Option<&Path>),

@@ -11,7 +11,7 @@
 //!   clients ◄─ 101/102 ─► Sessions ───┘                             services: acks (105)
 //! ```
 //!
-//! The numbers are the default stream ids. Start with [`ConsensusModule`], the agent. Then read
+//! The numbers are the default stream ids. Start with `ConsensusModule`, the agent. Then read
 //! `member`, which contains the duty cycle and drives the election, and `components`, which lists
 //! everything else that it runs. The state machine in `crate::consensus::protocol` makes every
 //! decision on which safety depends. This module manages the streams, recordings and files.
@@ -70,7 +70,7 @@ mod votes;
 mod wake;
 
 pub use crate::storage::file_writer::WriteFailed;
-pub use agent::ConsensusModule;
+pub(crate) use agent::ConsensusModule;
 pub(crate) use agent::NEEDS_RESTART;
 pub(crate) use commands::activation::{ACTIVATION_REFUSAL, toggle_of as activation_toggle};
 pub(crate) use commands::node_control::NodeToggle;

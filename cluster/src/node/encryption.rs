@@ -216,7 +216,7 @@ pub(super) fn check_driver(
 ///
 /// # Errors
 /// [`NodeError::Settings`] if it does not, or if a variable is invalid.
-pub fn check_driver_against_variables(directory: &Path) -> Result<(), NodeError> {
+pub(crate) fn check_driver_against_variables(directory: &Path) -> Result<(), NodeError> {
     let mut section = EncryptionSection::default();
     NodeError::refuse_any(apply_env(&mut section, system_environment))?;
     if section.mode() == EncryptionMode::Off {

@@ -92,8 +92,7 @@ impl NodeBuilder {
     }
 
     /// Starts the node's threads. Without a [`Supervisor`](super::Supervisor), the caller must
-    /// start the node again if [`needs_restart`](super::needs_restart) returns true for the reason
-    /// why it stopped.
+    /// start the node again in the cases that [`Supervisor::run`](super::Supervisor::run) lists.
     ///
     /// [`Process`] has no fields for `process.data_path_core` and `process.cpuset_offsets`. They come
     /// from the settings with which the components were added.

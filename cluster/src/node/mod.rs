@@ -37,10 +37,11 @@ mod resolvers;
 mod run;
 #[cfg(test)]
 mod run_tests;
-pub mod secret_ids;
+pub(crate) mod secret_ids;
 mod security;
 pub mod settings;
 pub(crate) mod simulated;
+#[cfg(feature = "cli")]
 mod stat;
 pub(crate) mod stopped_member;
 mod supervisor;
@@ -54,7 +55,8 @@ pub(crate) use encryption::{encrypt_for_members, of_driver as encryption_of_driv
 pub use error::NodeError;
 pub use invoked::{Invoked, io_work};
 pub use metrics::metrics_of;
-pub use run::{Running, needs_restart, off_pinned_cores};
+pub(crate) use run::needs_restart;
+pub use run::{Running, off_pinned_cores};
 pub use settings::aeron_forms::IdleArgs;
 pub use settings::archive::{ArchiveAccess, ArchiveSection};
 pub use settings::cluster::{ClusterSettings, MemberComponents, ModuleChoice, ServiceChoice};
@@ -64,7 +66,8 @@ pub use settings::sections::section_rows;
 pub use settings::threading_mode::ThreadingMode;
 pub use settings::variables::{UnusedVariable, unused_variables};
 pub use settings::{NodeSettings, ProcessRole};
-pub use stat::{StatView, show_counters};
+#[cfg(feature = "cli")]
+pub(crate) use stat::StatView;
 pub use stopped_member::StoppedMember;
 pub use supervisor::{Supervisor, run_member};
 

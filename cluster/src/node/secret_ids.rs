@@ -6,13 +6,13 @@ use std::ops::Range;
 use taranis_transport::{counters::type_id, tools::sample::Sample};
 
 /// The ids of the sessions of a cluster that authenticates its clients.
-pub const SECRET_SESSION_IDS: Range<i64> = 1 << 61..1 << 62;
+pub(crate) const SECRET_SESSION_IDS: Range<i64> = 1 << 61..1 << 62;
 /// The text before a replication's id, in the label of its session at the source archive.
 const REPLICATION: &str = "replicationSessionId=";
 
 /// Sets to 0 the counters whose value is a secret session id of a cluster or an archive, and
 /// removes the ids of replications from labels.
-pub fn hide_session_ids(sample: &mut Sample) {
+pub(crate) fn hide_session_ids(sample: &mut Sample) {
     for counter in &mut sample.counters {
         let is_secret = match counter.type_id {
             type_id::CLUSTER_SESSION => SECRET_SESSION_IDS.contains(&counter.value),

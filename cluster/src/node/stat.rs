@@ -2,13 +2,9 @@
 
 use std::{
     io::{self, Write},
-    path::Path,
     thread,
     time::Duration,
 };
-
-use taranis_runtime::{clock::Now, mem::RegionMapper};
-use taranis_transport::tools::stat::Stat;
 
 use super::error::NodeError;
 
@@ -17,7 +13,7 @@ const CLEAR: &str = "\x1b[2J\x1b[H";
 
 /// How often a report is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StatView {
+pub(crate) enum StatView {
     /// Print the report once.
     Once,
     /// Clear the screen and print the report at this interval, until a signal stops the process or
@@ -25,29 +21,12 @@ pub enum StatView {
     Every(Duration),
 }
 
-/// Writes the counters of the driver in `aeron_dir`.
-///
-/// The CnC file is reopened for each report, so the output follows a restarted driver. It ends with
-/// an error if the driver has removed its directory.
-///
-/// # Errors
-/// [`NodeError::Stat`] if there is no driver, and [`NodeError::System`] if writing fails.
-pub fn show_counters(
-    aeron_dir: &Path,
-    view: StatView,
-    output: &mut dyn Write,
-) -> Result<(), NodeError> {
-    view.show(output, &|| {
-        Ok(Stat::open(&RegionMapper::of_files_to_read(), aeron_dir)?.report(Now::read()))
-    })
-}
-
 impl StatView {
     /// Writes the text that `report` returns, once or periodically.
     ///
     /// # Errors
     /// The error of `report`, or [`NodeError::System`] if writing fails.
-    pub fn show(
+    pub(crate) fn show(
         self,
         output: &mut dyn Write,
         report: &dyn Fn() -> Result<String, NodeError>,

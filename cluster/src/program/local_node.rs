@@ -48,7 +48,7 @@ impl LocalNode {
 
     /// Like `start`, with all output in the log. The node gets its own process group, so that a
     /// terminal's Ctrl-C does not reach it, and none of the variables that would override its settings.
-    pub fn start_isolated(&mut self, command: &mut Command) -> io::Result<u32> {
+    pub(crate) fn start_isolated(&mut self, command: &mut Command) -> io::Result<u32> {
         let output = self.open_log()?;
         for name in system_variables() {
             if ["AERON_", "TARANIS_"].iter().any(|it| name.starts_with(it)) {
@@ -84,7 +84,7 @@ impl LocalNode {
 
     /// Like `try_exit`, but waits while the process runs and the monotonic clock is before
     /// `deadline_ns`.
-    pub fn await_exit(&mut self, deadline_ns: i64) -> io::Result<Option<ExitStatus>> {
+    pub(crate) fn await_exit(&mut self, deadline_ns: i64) -> io::Result<Option<ExitStatus>> {
         loop {
             let status = self.try_exit()?;
             if self.child.is_none() || Now::read().mono_ns >= deadline_ns {
@@ -105,7 +105,7 @@ impl LocalNode {
     }
 
     /// Returns the end of the log, with `show` applied to each line.
-    pub fn last_lines(&self, count: usize, show: fn(&str) -> String) -> String {
+    pub(crate) fn last_lines(&self, count: usize, show: fn(&str) -> String) -> String {
         let log = self.log();
         let older = log.lines().count().saturating_sub(count);
         let lines: Vec<_> = log.lines().skip(older).map(show).collect();

@@ -68,7 +68,7 @@ pub(super) fn place(settings: &NodeSettings) {
 /// neither a slow reader nor a full disk affects the agents.
 ///
 /// Dropping the returned guard flushes the remaining lines, with a short timeout.
-pub fn begin_logging(level: Option<LevelFilter>) -> WorkerGuard {
+pub(crate) fn begin_logging(level: Option<LevelFilter>) -> WorkerGuard {
     let (writer, guard) = NonBlockingBuilder::default()
         .lossy(true)
         .buffered_lines_limit(LINES_WAITING)

@@ -7,10 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{
-    node::{Member, Members, NodeError, settings::config_dir::CONFIG_DIR},
-    program::number,
-};
+use crate::node::{Member, Members, NodeError, settings::config_dir::CONFIG_DIR};
 use taranis_runtime::io::{
     OsSecrets, SecretSource as _,
     permissions::{create_directories, create_new, explain},
@@ -18,21 +15,24 @@ use taranis_runtime::io::{
 use taranis_transport::security::{Secret, users_line};
 
 /// The number of consecutive ports that a member has.
-pub const PORTS_PER_MEMBER: u16 = 4;
+pub(crate) const PORTS_PER_MEMBER: u16 = 4;
 /// The first of those ports, unless the user chooses another.
-pub const FIRST_PORT: u16 = 9002;
+#[cfg(feature = "cli")]
+pub(crate) const FIRST_PORT: u16 = 9002;
 /// The maximum number of members in a roster.
-pub const ROSTER_MAX: usize = 16;
+#[cfg(feature = "cli")]
+pub(crate) const ROSTER_MAX: usize = 16;
 /// The distance between the first ports of members that share a host.
 const PORT_STEP: u16 = 100;
 
 /// A hostname or an IP address of one machine, as it appears in an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Host(String);
+pub(crate) struct Host(String);
 
 impl Host {
     /// Parses a hostname or an address. An IPv6 address may have brackets.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    #[cfg(feature = "cli")]
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let bare = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
         match bare.unwrap_or(text).parse::<IpAddr>() {
@@ -47,18 +47,20 @@ impl Host {
     }
 
     /// Returns the IPv4 loopback address.
-    pub fn loopback() -> Self {
+    pub(crate) fn loopback() -> Self {
         Self("127.0.0.1".to_owned())
     }
 
     /// Returns whether no other machine can reach this host.
-    pub fn is_loopback(&self) -> bool {
+    #[cfg(feature = "cli")]
+    pub(crate) fn is_loopback(&self) -> bool {
         let address = self.canonical().parse::<IpAddr>();
         address.is_ok_and(|address| address.is_loopback())
     }
 
     /// Returns whether two hosts are known to be one machine. It resolves no name.
-    pub fn is_same_machine(&self, other: &Self) -> bool {
+    #[cfg(feature = "cli")]
+    pub(crate) fn is_same_machine(&self, other: &Self) -> bool {
         self.is_loopback() && other.is_loopback() || self.canonical() == other.canonical()
     }
 
@@ -73,11 +75,13 @@ impl Host {
     }
 
     /// Returns the host as it is written in an endpoint.
-    pub fn as_str(&self) -> &str {
+    #[cfg(feature = "cli")]
+    pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
 }
 
+#[cfg(feature = "cli")]
 fn is_hostname(text: &str) -> bool {
     let is_label = |label: &str| {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
@@ -91,7 +95,7 @@ fn is_hostname(text: &str) -> bool {
 
 /// Returns the ports of a member on each host. A member that shares its host with earlier ones gets
 /// higher ports.
-pub fn ports_from(first: u16, hosts: &[Host]) -> Result<Vec<u16>, NodeError> {
+pub(crate) fn ports_from(first: u16, hosts: &[Host]) -> Result<Vec<u16>, NodeError> {
     let mut ports = Vec::new();
     for (at, host) in hosts.iter().enumerate() {
         let is_same = |other: &&Host| other.canonical() == host.canonical();
@@ -109,7 +113,7 @@ pub fn ports_from(first: u16, hosts: &[Host]) -> Result<Vec<u16>, NodeError> {
 }
 
 /// Returns the list of members, with `PORTS_PER_MEMBER` of `ports` for each host.
-pub fn members(hosts: &[Host], ports: &[u16]) -> Result<Members, NodeError> {
+pub(crate) fn members(hosts: &[Host], ports: &[u16]) -> Result<Members, NodeError> {
     let places = hosts.iter().zip(ports.chunks(PORTS_PER_MEMBER.into()));
     let members = (0..)
         .zip(places)
@@ -119,7 +123,8 @@ pub fn members(hosts: &[Host], ports: &[u16]) -> Result<Members, NodeError> {
 }
 
 /// Parses one entry of `cluster.members`, or its short form `ID,HOST[:PORT]`.
-pub fn parse_member(text: &str) -> Result<Member, String> {
+#[cfg(feature = "cli")]
+pub(crate) fn parse_member(text: &str) -> Result<Member, String> {
     let Some((id, place)) = text.split_once(',').filter(|(_, rest)| !rest.contains(',')) else {
         let members = text.parse::<Members>().map_err(|fault| {
             format!("{fault}; expected ID,HOST[:PORT] or ID,INGRESS,CONSENSUS,LOG,CATCHUP,ARCHIVE")
@@ -133,7 +138,7 @@ pub fn parse_member(text: &str) -> Result<Member, String> {
     let id = parsed.ok_or_else(|| format!("id `{id}` is invalid; expected a number from 0"))?;
     let (host, first) = match (Host::parse(place), place.rsplit_once(':')) {
         (Err(_), Some((host, port))) => {
-            let parsed = number::<u16>(1..=65_532)(port);
+            let parsed = super::number::<u16>(1..=65_532)(port);
             let first = parsed.map_err(|allowed| format!("port `{port}`: {allowed}"))?;
             (Host::parse(host)?, first)
         }
@@ -157,12 +162,12 @@ fn member(id: i32, Host(host): &Host, ports: &[u16]) -> Member {
 }
 
 /// Returns the name of a member's settings file.
-pub fn name(id: i32) -> String {
+pub(crate) fn name(id: i32) -> String {
     format!("node-{id}.toml")
 }
 
 /// Returns the comment at the top of a member's settings file.
-pub fn heading(id: i32) -> String {
+pub(crate) fn heading(id: i32) -> String {
     format!(
         "# Member {id} of a Taranis cluster. `taranis node --print-config` explains every setting.\n\
          # {CONFIG_DIR} is the directory of this file.\n"
@@ -170,7 +175,7 @@ pub fn heading(id: i32) -> String {
 }
 
 /// Returns the content of a member's settings file.
-pub fn text(members: &Members, id: i32) -> String {
+pub(crate) fn text(members: &Members, id: i32) -> String {
     let (heading, entries) = (heading(id), members.to_string().replace('|', "|\\\n    "));
     format!(
         r#"{heading}
@@ -204,7 +209,7 @@ members = """\
 }
 
 /// Draws a password for a user. Returns it, and the user's line for a file of users.
-pub fn draw_password(user: &str) -> Result<(String, String), NodeError> {
+pub(crate) fn draw_password(user: &str) -> Result<(String, String), NodeError> {
     let (mut random, source) = ([0; 16], Path::new("getrandom"));
     (OsSecrets::new().fill_random(&mut random)).map_err(system(source))?;
     let password = format!("{:032x}", u128::from_le_bytes(random));
@@ -214,17 +219,17 @@ pub fn draw_password(user: &str) -> Result<(String, String), NodeError> {
 }
 
 /// A file to write for a new cluster.
-pub struct NewFile {
+pub(crate) struct NewFile {
     /// Its path, relative to the directory that is written.
-    pub name: String,
+    pub(crate) name: String,
     /// Its content, which may hold a key.
-    pub text: Secret,
+    pub(crate) text: Secret,
     /// Whether only its owner may read it.
-    pub is_private: bool,
+    pub(crate) is_private: bool,
 }
 
 /// Returns the settings file of each member. `more` returns the text for the end of one.
-pub fn settings_files(members: &Members, more: impl Fn(i32) -> String) -> Vec<NewFile> {
+pub(crate) fn settings_files(members: &Members, more: impl Fn(i32) -> String) -> Vec<NewFile> {
     let file = |id| NewFile {
         name: name(id),
         text: Secret(text(members, id) + &more(id)),
@@ -235,7 +240,7 @@ pub fn settings_files(members: &Members, more: impl Fn(i32) -> String) -> Vec<Ne
 
 /// Writes files into `dir`, and returns their paths. If any of them exists or cannot be written, it
 /// leaves the directory's files as they were.
-pub fn write_all(files: &[NewFile], dir: &Path) -> Result<Vec<PathBuf>, NodeError> {
+pub(crate) fn write_all(files: &[NewFile], dir: &Path) -> Result<Vec<PathBuf>, NodeError> {
     create_directories(dir).map_err(system(dir))?;
     let mut written = Vec::new();
     for new in files {
@@ -268,7 +273,7 @@ pub fn write_all(files: &[NewFile], dir: &Path) -> Result<Vec<PathBuf>, NodeErro
 }
 
 /// Returns a closure for `map_err` that names the path in an I/O error.
-pub fn system(path: &Path) -> impl FnOnce(io::Error) -> NodeError {
+pub(crate) fn system(path: &Path) -> impl FnOnce(io::Error) -> NodeError {
     let path = path.to_owned();
     move |cause| NodeError::System {
         what: path.display().to_string(),
@@ -277,7 +282,7 @@ pub fn system(path: &Path) -> impl FnOnce(io::Error) -> NodeError {
 }
 
 /// Returns a path as one word of a shell command.
-pub fn quoted(path: &Path) -> String {
+pub(crate) fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     if text
         .chars()

@@ -8,17 +8,17 @@
 //! | `local_node`, `ports` | Members as child processes on this machine, and free ports for them |
 //! | `log` | The thread that writes log messages |
 
-pub mod dev;
+pub(crate) mod dev;
 mod flags;
 pub mod local_node;
-pub mod log;
-pub mod member_files;
-pub mod node;
+pub(crate) mod log;
+pub(crate) mod member_files;
+pub(crate) mod node;
 mod output;
 pub mod ports;
 mod replay;
 mod result_file;
-pub mod settings;
+pub(crate) mod settings;
 
 use std::{ffi::OsString, path::Path, process::ExitCode};
 

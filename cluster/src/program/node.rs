@@ -10,7 +10,7 @@ use crate::node::{NodeBuilder, NodeError, NodeSettings, ProcessRole, Supervisor}
 
 /// The flags of a member.
 #[derive(Debug, Args)]
-pub struct NodeFlags {
+pub(crate) struct NodeFlags {
     #[command(flatten)]
     settings: SettingsFlags,
     /// Use the Taranis or Aeron driver that is running in the driver directory instead of starting
@@ -22,7 +22,7 @@ pub struct NodeFlags {
 impl NodeFlags {
     /// Runs a member until it is stopped. `check` may refuse its settings. At each start, `add_member`
     /// receives a builder with the driver and the archive.
-    pub fn run(
+    pub(crate) fn run(
         &self,
         check: impl FnOnce(&NodeSettings) -> Result<(), NodeError>,
         add_member: impl FnMut(&mut NodeBuilder, &NodeSettings) -> Result<(), NodeError>,

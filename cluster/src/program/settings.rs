@@ -15,7 +15,7 @@ use super::CLI;
 /// The sources of settings. In increasing order of precedence, they are configuration files,
 /// environment variables, properties and flags.
 #[derive(Clone, Debug, Args)]
-pub struct SettingsFlags {
+pub(crate) struct SettingsFlags {
     /// The driver's directory. Default: driver.dir, or else /dev/shm/aeron-$USER.
     #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
     dir: Option<String>,
@@ -42,7 +42,7 @@ pub struct SettingsFlags {
 impl SettingsFlags {
     /// Loads and checks the settings for a process with the given role. With `--print-config`, it
     /// prints them and returns `None`.
-    pub fn load(&self, purpose: ProcessRole) -> Result<Option<NodeSettings>, NodeError> {
+    pub(crate) fn load(&self, purpose: ProcessRole) -> Result<Option<NodeSettings>, NodeError> {
         let flags = self.flags()?;
         let properties = Properties::load(&self.define, &self.properties)?;
         let lookup = |name: &str| properties.get(name).or_else(|| system_environment(name));
@@ -83,7 +83,8 @@ impl SettingsFlags {
 
     /// Loads the settings of a process that this command only inspects, so they are not checked
     /// against each other or against this host. With `--print-config`, it acts as [`Self::load`].
-    pub fn load_unchecked(&self) -> Result<Option<NodeSettings>, NodeError> {
+    #[cfg(feature = "cli")]
+    pub(crate) fn load_unchecked(&self) -> Result<Option<NodeSettings>, NodeError> {
         if self.print_config {
             return self.load(ProcessRole::Driver);
         }
@@ -94,18 +95,21 @@ impl SettingsFlags {
     }
 
     /// Returns whether no flag names a setting or a file.
-    pub fn is_empty(&self) -> bool {
+    #[cfg(feature = "cli")]
+    pub(crate) fn is_empty(&self) -> bool {
         let files = self.config.len() + self.properties.len();
         self.dir.is_none() && files + self.set.len() + self.define.len() == 0
     }
 
     /// Adds a settings file.
-    pub fn add_config(&mut self, file: PathBuf) {
+    #[cfg(feature = "cli")]
+    pub(crate) fn add_config(&mut self, file: PathBuf) {
         self.config.push(file);
     }
 
     /// Adds a setting, which overrides all others.
-    pub fn set(&mut self, key: &str, value: &str) {
+    #[cfg(feature = "cli")]
+    pub(crate) fn set(&mut self, key: &str, value: &str) {
         self.set.push(format!("{key}={value}"));
     }
 

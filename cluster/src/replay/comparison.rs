@@ -145,23 +145,6 @@ impl States {
     }
 }
 
-/// Returns only the difference that [`Comparison::of`] finds. `None` means that the new build can
-/// replay this log. It logs a warning if no state was compared.
-///
-/// # Errors
-/// Fails like [`Comparison::of`].
-pub fn compare(
-    log: &RecordedLog,
-    old: impl ClusteredService,
-    new: impl ClusteredService,
-) -> Result<Option<Difference>, ReplayError> {
-    let comparison = Comparison::of(log, old, new)?;
-    if comparison.difference.is_none() && !comparison.has_compared_state {
-        tracing::warn!("{comparison}");
-    }
-    Ok(comparison.difference)
-}
-
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.difference, self.messages, self.has_compared_state) {

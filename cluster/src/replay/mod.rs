@@ -24,7 +24,7 @@ pub mod recorded;
 mod sandbox;
 pub(crate) mod text;
 
-pub use self::comparison::{Comparison, Difference, compare};
+pub use self::comparison::{Comparison, Difference};
 use self::sandbox::Sandbox;
 use crate::service::{ClusteredService, OfflineContainer, ServiceContext};
 pub use crate::{

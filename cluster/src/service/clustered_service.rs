@@ -30,7 +30,7 @@ pub type ServiceError = Box<dyn Error + Send + Sync>;
 /// # Threading
 /// All callbacks run on the container's thread. A callback must not block; to wait, it calls
 /// [`Cluster::idle`] in a loop. A slow callback stalls the other agents on that thread. The stall
-/// is logged, and the node's heartbeats continue ([`taranis_runtime::heartbeat`]). Shutdown waits
+/// is logged, and the node's heartbeats continue. Shutdown waits
 /// up to five seconds for a running callback, and up to sixty for `on_terminate`.
 ///
 /// # Errors

@@ -164,7 +164,7 @@ impl ServiceContainer {
     ///
     /// # Errors
     /// Returns [`ContainerError::Setting`] if a control channel is not an IPC channel.
-    pub fn with_archive(mut self, archive: ArchiveContext) -> Result<Self, ContainerError> {
+    pub(crate) fn with_archive(mut self, archive: ArchiveContext) -> Result<Self, ContainerError> {
         for (key, channel) in [
             ("control_channel", &archive.control_channel),
             (
@@ -186,7 +186,7 @@ impl ServiceContainer {
 
     /// Sets the credentials to present to the archive, in place of those in the archive context.
     #[must_use]
-    pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
+    pub(crate) fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
         self.archive.set_credentials(credentials);
         self
     }

@@ -67,7 +67,7 @@ settings! {
 
 impl ServiceContext {
     /// Returns the configured service name, or Aeron's default name if none is set.
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         if self.service_name.is_empty() {
             format!("clustered-service-{}-{}", self.cluster_id, self.service_id)
         } else {
@@ -79,7 +79,7 @@ impl ServiceContext {
     ///
     /// # Errors
     /// Returns [`ContainerError::Setting`] for the first invalid setting.
-    pub fn check(&self) -> Result<(), ContainerError> {
+    pub(crate) fn check(&self) -> Result<(), ContainerError> {
         let mut taken = self.clone();
         for row in Self::rows() {
             let value = self.get(row.key).unwrap_or_default();

@@ -85,7 +85,7 @@ impl Coverage {
     }
 
     /// Adds what other runs have reached.
-    pub fn add(&mut self, other: Self) {
+    pub(crate) fn add(&mut self, other: Self) {
         fn sum<K: Ord>(all: &mut BTreeMap<K, u64>, more: BTreeMap<K, u64>) {
             for (key, count) in more {
                 *all.entry(key).or_default() += count;

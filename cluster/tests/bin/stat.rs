@@ -3,8 +3,6 @@
 
 use std::{io::Read, process::Stdio};
 
-use taranis_cluster::node::{StatView, show_counters};
-
 use crate::harness::{ALL_COUNTERS, DriverProcess, output, taranis, text, until};
 
 #[test]
@@ -133,7 +131,4 @@ fn no_command_prints_control_characters_from_labels_channels_or_errors() {
         let words: Vec<_> = line.split(' ').chain(["--dir", driver.dir()]).collect();
         check(line, &output(&words).stdout);
     }
-    let mut shown = Vec::new();
-    show_counters(&driver.dir, StatView::Once, &mut shown).unwrap();
-    check("show_counters", &shown);
 }

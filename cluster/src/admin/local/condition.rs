@@ -53,11 +53,11 @@ pub struct Condition {
     /// Whether the component is working normally.
     pub is_healthy: bool,
     /// Whether the component is an elected leader.
-    pub leads: bool,
+    pub(crate) leads: bool,
     /// A one-line summary of the component's state.
     pub state: String,
     /// A member's phase: `starting`, `loading`, `replaying`, `serving` or `stalled`. It is healthy while it serves.
-    pub phase: Option<&'static str>,
+    pub(crate) phase: Option<&'static str>,
 }
 
 impl Condition {

@@ -69,11 +69,6 @@ impl ErrorLogs {
         Ok(Self(logs.collect()))
     }
 
-    /// Returns whether any log has an entry, including a warning.
-    pub fn has_errors(&self) -> bool {
-        self.0.iter().any(|(_, log)| log.has_errors())
-    }
-
     /// Returns whether any entry is more than a warning.
     pub fn has_failures(&self) -> bool {
         let mut entries = self

@@ -41,24 +41,24 @@ const VOTES: usize = 7;
 
 /// The cluster's members, as one member sees them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Members {
+pub(crate) struct Members {
     /// The id of the member that was queried.
-    pub member_id: i32,
+    pub(crate) member_id: i32,
     /// The id of the leader, if the queried member knows one.
-    pub leader: Option<i32>,
+    pub(crate) leader: Option<i32>,
     /// A table with one row for each member.
-    pub table: Table,
+    pub(crate) table: Table,
 }
 
 /// The channel and streams on which a consensus module communicates with its services and tools.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Control {
     /// The value of `cluster.control_channel`.
-    pub channel: String,
+    pub(crate) channel: String,
     /// The value of `cluster.consensus_module_stream_id`.
-    pub module_stream_id: i32,
+    pub(crate) module_stream_id: i32,
     /// The value of `cluster.service_stream_id`.
-    pub service_stream_id: i32,
+    pub(crate) service_stream_id: i32,
 }
 
 impl Default for Control {
@@ -153,7 +153,7 @@ impl Members {
     /// # Errors
     /// [`OperatorError::Client`] if the Aeron client for the query fails, or
     /// [`OperatorError::Silent`] if there is no response within `timeout`.
-    pub fn ask(
+    pub(crate) fn ask(
         aeron_dir: &Path,
         control: &Control,
         timeout: Duration,

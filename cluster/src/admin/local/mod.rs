@@ -50,7 +50,8 @@ pub(crate) use counters::{
 pub use error::OperatorError;
 pub use error_logs::{ErrorLogs, is_warning};
 pub use files::recording_log;
-pub use members::{Control, Members};
+pub use members::Control;
+pub(crate) use members::Members;
 pub(crate) use pending::{PendingCommand, PendingTransfer};
 pub use plan::recovery_plan;
 use progress::MemberCounters;
@@ -106,7 +107,7 @@ impl AdminCommand {
     }
 
     /// Returns Aeron's name for the command.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Suspend => "SUSPEND",
             Self::Resume => "RESUME",

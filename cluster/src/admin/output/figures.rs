@@ -20,7 +20,7 @@ pub fn time(ns: u64) -> String {
 }
 
 /// Formats a byte count with three significant digits and a decimal unit, such as `803 kB`.
-pub fn bytes(count: u64) -> String {
+pub(crate) fn bytes(count: u64) -> String {
     in_units(count, SIZES)
 }
 

@@ -9,8 +9,9 @@ mod table;
 mod writing;
 
 pub(crate) use columns::columns;
-pub use figures::{bytes, time};
-pub use progress::Progress;
+pub(crate) use figures::bytes;
+pub use figures::time;
+pub(crate) use progress::Progress;
 pub use table::{Cell, Table};
 pub use taranis_transport::tools::stat::grouped;
 pub use writing::{OutputError, write_and_flush};

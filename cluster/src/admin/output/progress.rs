@@ -16,7 +16,7 @@ const ERASE: &str = "\r\x1b[K";
 /// Shows how far an operation has come. On a terminal it updates one line, which is erased on drop.
 /// Elsewhere it prints a line every few seconds, and nothing for a short operation.
 #[derive(Debug)]
-pub struct Progress {
+pub(crate) struct Progress {
     is_terminal: bool,
     began_ns: i64,
     next_ns: i64,
@@ -24,7 +24,7 @@ pub struct Progress {
 
 impl Progress {
     /// Notes the start of an operation.
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let (is_terminal, began_ns) = (io::stderr().is_terminal(), Now::read().mono_ns);
         Self {
             is_terminal,
@@ -34,7 +34,7 @@ impl Progress {
     }
 
     /// Shows the text that `describe` returns and the elapsed time, if an update is due.
-    pub fn update(&mut self, describe: impl FnOnce() -> String) {
+    pub(crate) fn update(&mut self, describe: impl FnOnce() -> String) {
         let now_ns = Now::read().mono_ns;
         if now_ns < self.next_ns {
             return;

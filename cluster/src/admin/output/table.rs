@@ -31,7 +31,7 @@ pub enum Cell {
 
 impl Table {
     /// Creates an empty table with the given column names.
-    pub fn new(heads: &'static [&'static str]) -> Self {
+    pub(crate) fn new(heads: &'static [&'static str]) -> Self {
         Self {
             heads,
             rows: Vec::new(),
@@ -39,7 +39,7 @@ impl Table {
     }
 
     /// Adds a row, which must have a value for each column.
-    pub fn add(&mut self, row: Vec<Cell>) {
+    pub(crate) fn add(&mut self, row: Vec<Cell>) {
         self.rows.push(row);
     }
 
@@ -77,7 +77,7 @@ impl Table {
     }
 
     /// Returns each row as a serializable map from column names to values.
-    pub fn objects(&self) -> impl Iterator<Item = impl Serialize> {
+    pub(crate) fn objects(&self) -> impl Iterator<Item = impl Serialize> {
         self.rows.iter().map(|row| Object(self.heads, row))
     }
 }
@@ -85,7 +85,7 @@ impl Table {
 impl Cell {
     /// Formats the value for display. Control characters become spaces, because any client can put
     /// text into labels and errors, and must not be able to control the terminal.
-    pub fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         match self {
             Self::Number(number) => number.to_string(),
             Self::Text(text) => text.replace(char::is_control, " "),

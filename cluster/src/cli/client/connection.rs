@@ -19,7 +19,7 @@ use crate::{
 
 /// The flag that selects a driver.
 #[derive(Debug, Args)]
-pub struct DriverFlag {
+pub(crate) struct DriverFlag {
     /// The directory of a running driver. Default: AERON_DIR, or else /dev/shm/aeron-$USER. If no
     /// driver runs in the default directory, the command runs its own.
     #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
@@ -29,7 +29,7 @@ pub struct DriverFlag {
 /// A client, and the driver that was started for it, if any. The fields are dropped in order.
 pub struct Connection {
     /// The client of the driver.
-    pub client: Client,
+    pub(crate) client: Client,
     driver: Option<OwnDriver>,
     signals: Signals,
     idle: IdleStrategy,
@@ -38,7 +38,7 @@ pub struct Connection {
 impl Connection {
     /// Connects to the selected driver. If it has to start one, `is_shared` puts that into the
     /// default directory, where other programs find it, instead of into a private one.
-    pub fn open(flag: &DriverFlag, is_shared: bool) -> Result<Self, NodeError> {
+    pub(crate) fn open(flag: &DriverFlag, is_shared: bool) -> Result<Self, NodeError> {
         Self::open_with_keys(flag, is_shared, None)
     }
 
@@ -91,17 +91,17 @@ impl Connection {
     }
 
     /// Returns whether the driver stops with this command.
-    pub fn owns_driver(&self) -> bool {
+    pub(crate) fn owns_driver(&self) -> bool {
         self.driver.is_some()
     }
 
     /// Returns whether a signal has asked the command to stop.
-    pub fn is_interrupted(&self) -> bool {
+    pub(crate) fn is_interrupted(&self) -> bool {
         self.signals.raised().is_some()
     }
 
     /// Pauses unless there was work, and fails if the driver is gone.
-    pub fn pause(&mut self, work: usize) -> Result<(), NodeError> {
+    pub(crate) fn pause(&mut self, work: usize) -> Result<(), NodeError> {
         if work == 0 && self.client.aeron().is_closed() {
             return Err(NodeError::Fault {
                 by: "media driver".to_owned(),

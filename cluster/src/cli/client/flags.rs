@@ -18,11 +18,11 @@ use crate::{
 };
 
 /// The variable that stands in for `--endpoints`.
-pub const ENDPOINTS_VARIABLE: &str = "AERON_CLUSTER_INGRESS_ENDPOINTS";
+pub(crate) const ENDPOINTS_VARIABLE: &str = "AERON_CLUSTER_INGRESS_ENDPOINTS";
 
 /// The flags for a cluster's endpoints, the user and the keys.
 #[derive(Debug, Args)]
-pub struct ClusterFlags {
+pub(crate) struct ClusterFlags {
     /// The ingress endpoint of any member, or of several. Default: AERON_CLUSTER_INGRESS_ENDPOINTS.
     #[arg(long, value_name = "[ID=]HOST:PORT,…", value_delimiter = ',', value_parser = Endpoint::parse)]
     endpoints: Vec<Endpoint>,
@@ -45,11 +45,11 @@ pub struct ClusterFlags {
 
 /// A member's ingress endpoint, and its id if the user has given it.
 #[derive(Clone, Debug)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     /// The member's id.
-    pub id: Option<i32>,
+    pub(crate) id: Option<i32>,
     /// The endpoint, as `HOST:PORT`.
-    pub address: String,
+    pub(crate) address: String,
 }
 
 impl Endpoint {
@@ -61,7 +61,7 @@ impl Endpoint {
     }
 
     /// Parses a list, which comes from `source`.
-    pub fn parse_all(source: &str, text: &str) -> Result<Vec<Self>, NodeError> {
+    pub(crate) fn parse_all(source: &str, text: &str) -> Result<Vec<Self>, NodeError> {
         let entries = text.split(',').filter(|it| !it.trim().is_empty());
         let parse = |entry: &str| {
             Self::parse(entry).map_err(|allowed| {
@@ -77,7 +77,7 @@ impl Endpoint {
 
 impl ClusterFlags {
     /// Returns the endpoints that a flag gives, in the form of the variable.
-    pub fn endpoints(&self) -> Option<String> {
+    pub(crate) fn endpoints(&self) -> Option<String> {
         let show =
             |it: &Endpoint| it.id.map(|id| format!("{id}=")).unwrap_or_default() + &it.address;
         let entries: Vec<_> = self.endpoints.iter().map(show).collect();
@@ -85,18 +85,18 @@ impl ClusterFlags {
     }
 
     /// Returns whether `--user` is given.
-    pub const fn has_user(&self) -> bool {
+    pub(crate) const fn has_user(&self) -> bool {
         self.user.is_some()
     }
 
     /// Returns whether `--key` is given.
-    pub const fn has_key(&self) -> bool {
+    pub(crate) const fn has_key(&self) -> bool {
         self.key.is_some()
     }
 
     /// Applies `--key` and `--trusted` to the settings of the command's own driver. That driver
     /// then talks only to the members, unless the variable names other peers.
-    pub fn encrypt(&self, settings: &mut NodeSettings) -> Result<(), NodeError> {
+    pub(crate) fn encrypt(&self, settings: &mut NodeSettings) -> Result<(), NodeError> {
         let (Some(key), Some(trusted)) = (&self.key, &self.trusted) else {
             return Ok(());
         };
@@ -108,7 +108,7 @@ impl ClusterFlags {
     }
 
     /// Returns `NAME:PASSWORD` for `--user`, if that is given. `variable` is the alternative.
-    pub fn credentials(&self, variable: &str) -> Result<Option<Secret>, NodeError> {
+    pub(crate) fn credentials(&self, variable: &str) -> Result<Option<Secret>, NodeError> {
         let Some(user) = &self.user else {
             return Ok(None);
         };

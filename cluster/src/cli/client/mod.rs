@@ -7,10 +7,13 @@ mod replies;
 mod session;
 
 pub use self::{
-    connection::{Connection, DriverFlag},
-    flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
+    connection::Connection,
     replies::{Reply, poll_replies},
     session::{SessionFlags, SessionPlan},
+};
+pub(crate) use self::{
+    connection::DriverFlag,
+    flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
 };
 use crate::{node::NodeError, program::CliOutput};
 

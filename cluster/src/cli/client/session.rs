@@ -129,7 +129,7 @@ impl SessionPlan<'_> {
     }
 
     /// Like [`Self::with_session`], with a client that has the `options` and replaces a session that ends.
-    pub fn with_client(
+    pub(crate) fn with_client(
         &self,
         options: impl FnOnce(ClusterClient) -> ClusterClient,
         converse: impl FnOnce(&mut ClusterClient, &mut Connection) -> Result<(), NodeError>,
@@ -143,7 +143,7 @@ impl SessionPlan<'_> {
     }
 
     /// Connects to a driver for `converse`, which opens and closes a session itself.
-    pub fn with_connection(
+    pub(crate) fn with_connection(
         &self,
         converse: impl FnOnce(&mut Connection) -> Result<(), NodeError>,
     ) -> Result<ExitCode, NodeError> {
@@ -154,7 +154,7 @@ impl SessionPlan<'_> {
     }
 
     /// Returns an error that names the cluster.
-    pub fn fault(&self, why: impl Display) -> NodeError {
+    pub(crate) fn fault(&self, why: impl Display) -> NodeError {
         NodeError::Fault {
             by: self.name.trim_end().to_owned(),
             why: why.to_string(),

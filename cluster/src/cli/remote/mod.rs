@@ -51,13 +51,13 @@ pub struct RemoteContext {
     pub endpoints: Vec<String>,
     /// The local address from which queries are sent, and the port to which members answer. By
     /// default, the kernel chooses both.
-    pub reply_endpoint: Option<SocketAddr>,
+    pub(crate) reply_endpoint: Option<SocketAddr>,
     /// The members' `admin.stream_id`.
-    pub stream_id: i32,
+    pub(crate) stream_id: i32,
     /// The cluster id, if several clusters share the endpoints.
-    pub cluster_id: Option<i32>,
+    pub(crate) cluster_id: Option<i32>,
     /// `NAME:PASSWORD`, or nothing.
-    pub credentials: Secret,
+    pub(crate) credentials: Secret,
     /// The encryption of the private driver, if the members encrypt their traffic. Unless its
     /// `peers` names others, the credentials go only to drivers in the group `members`.
     pub encryption: Option<EncryptionSettings>,

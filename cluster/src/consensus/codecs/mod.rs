@@ -70,7 +70,7 @@ pub const CLUSTER: Schema = Schema {
 };
 
 /// The schema of mark files.
-pub const CLUSTER_MARK: Schema = Schema {
+pub(crate) const CLUSTER_MARK: Schema = Schema {
     id: 110,
     version: 2,
 };

@@ -25,27 +25,27 @@ use taranis_runtime::retry_backoff::RetryBackoff;
 
 /// The state recovered from the node's files at startup, before the first election step.
 #[derive(Clone, Debug)]
-pub struct Recovered {
+pub(crate) struct Recovered {
     /// The contents of `node-state.dat`, if the file exists: the candidate term, and the entry that
     /// Taranis adds for a lost-data flag, a commit position and a truncation in progress.
-    pub node_state: Option<(TermProposed, NodeStateEntry)>,
+    pub(crate) node_state: Option<(TermProposed, NodeStateEntry)>,
     /// The term history: the `TERM` entries of the recording log.
-    pub term_history: TermHistory,
+    pub(crate) term_history: TermHistory,
     /// The id of the log recording, if a `TERM` entry names one.
-    pub recording_id: Option<i64>,
+    pub(crate) recording_id: Option<i64>,
     /// The start position of the log recording.
-    pub log_start: i64,
+    pub(crate) log_start: i64,
     /// The end of the log recording, or the newest snapshot's position if there is no recording.
-    pub append: Recorded,
+    pub(crate) append: Recorded,
     /// The position of the newest valid snapshot, or 0 if there is none.
-    pub snapshot: i64,
+    pub(crate) snapshot: i64,
     /// The leadership term id of the newest valid snapshot, or -1 if there is none.
-    pub snapshot_term: i64,
+    pub(crate) snapshot_term: i64,
     /// The position from which the log may be damaged, because the machine lost power before that
     /// data was synced.
-    pub doubtful_from: Option<i64>,
+    pub(crate) doubtful_from: Option<i64>,
     /// The term of the snapshot from which an operator has restarted the log (09 §19.4 S 5).
-    pub seed_term: Option<i64>,
+    pub(crate) seed_term: Option<i64>,
 }
 
 /// This node's view of one member. The member's reported log position is kept separately, in a
@@ -126,7 +126,7 @@ pub(crate) enum Startup {
 /// The data shared by all election states. The election writes it, and the rest of the crate reads
 /// it.
 #[derive(Debug)]
-pub struct Common {
+pub(crate) struct Common {
     pub(crate) own: usize,
     pub(crate) members: Vec<MemberRecord>,
     pub(super) roles: Roles,
@@ -221,7 +221,7 @@ impl Common {
     /// Panics if `settings.member_id` is not in `settings.members`. This is checked when the
     /// settings are read.
     #[must_use]
-    pub fn start(settings: &Settings, recovered: Recovered, now_ns: i64) -> (Self, State) {
+    pub(crate) fn start(settings: &Settings, recovered: Recovered, now_ns: i64) -> (Self, State) {
         let own = settings
             .members
             .iter()
@@ -317,13 +317,13 @@ impl Common {
 
     /// Returns the node's promise: the lowest term in which it may still follow, vote or report.
     #[must_use]
-    pub const fn promise(&self) -> i64 {
+    pub(crate) const fn promise(&self) -> i64 {
         self.promise
     }
 
     /// Returns the highest log position known to be committed since the node started.
     #[must_use]
-    pub const fn commit(&self) -> i64 {
+    pub(crate) const fn commit(&self) -> i64 {
         self.commit
     }
 
@@ -342,13 +342,13 @@ impl Common {
 
     /// Returns the term history: the `TERM` entries on disk.
     #[must_use]
-    pub const fn term_history(&self) -> &TermHistory {
+    pub(crate) const fn term_history(&self) -> &TermHistory {
         &self.term_history
     }
 
     /// Returns whether this node is impaired: it may have lost votes or log data (09 §19.4 D).
     #[must_use]
-    pub const fn is_impaired(&self) -> bool {
+    pub(crate) const fn is_impaired(&self) -> bool {
         self.impaired.is_some()
     }
 
@@ -360,13 +360,13 @@ impl Common {
     /// Returns the position up to which a new leader may publish and apply the log before a quorum
     /// has adopted its term (09 §19.4 G).
     #[must_use]
-    pub fn floor(&self) -> i64 {
+    pub(crate) fn floor(&self) -> i64 {
         self.commit.max(self.proven_base(self.floor_from))
     }
 
     /// Returns the position below which the log must never be truncated (09 §19.4 X).
     #[must_use]
-    pub fn protected(&self) -> i64 {
+    pub(crate) fn protected(&self) -> i64 {
         let proven = self.proven_base(self.entry.strict_from);
         self.commit.max(proven).max(self.entry.commit)
     }

@@ -159,7 +159,7 @@ impl Code {
 
     /// Returns whether the transition from this state to `to` is legal.
     #[must_use]
-    pub fn leads_to(self, to: Self) -> bool {
+    pub(crate) fn leads_to(self, to: Self) -> bool {
         self.successors().contains(&to)
     }
 }

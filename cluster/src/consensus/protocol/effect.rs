@@ -37,7 +37,7 @@ pub enum Role {
 impl Role {
     /// Returns the role's code in the role counter and in `JoinLog` (spec 08 §1.6).
     #[must_use]
-    pub const fn code(self) -> i32 {
+    pub(crate) const fn code(self) -> i32 {
         match self {
             Self::Follower => 0,
             Self::Candidate => 1,
@@ -51,20 +51,20 @@ impl Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeStateEntry {
     /// Whether the node may have lost votes or log data.
-    pub impaired: bool,
+    pub(crate) impaired: bool,
     /// The first term whose `TERM` entry this node wrote under `Rules::Strict` (the rules for a
     /// cluster without Java members), or -1 if none.
-    pub strict_from: i64,
+    pub(crate) strict_from: i64,
     /// A commit position that the node has seen, below which it refuses to truncate its log even
     /// after a restart. An outdated value is harmless.
-    pub commit: i64,
+    pub(crate) commit: i64,
     /// The log truncation in progress, if any.
-    pub truncation: Option<Truncation>,
+    pub(crate) truncation: Option<Truncation>,
 }
 
 impl NodeStateEntry {
     /// The values assumed if the file has no such entry: the node has lost nothing.
-    pub const ABSENT: Self = Self {
+    pub(crate) const ABSENT: Self = Self {
         impaired: false,
         strict_from: -1,
         commit: 0,
@@ -74,11 +74,11 @@ impl NodeStateEntry {
 
 /// A truncation of the log (spec 09 §19.4 R).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Truncation {
+pub(crate) struct Truncation {
     /// The position to truncate to.
-    pub to: i64,
+    pub(crate) to: i64,
     /// The member's last term when the truncation was decided.
-    pub term: i64,
+    pub(crate) term: i64,
 }
 
 /// Where the log is read from.
@@ -145,7 +145,7 @@ pub enum Effect {
     },
     /// Raises the candidate term in `node-state.dat`, syncs the file, and then sends the message.
     /// The order is enforced by [`UnsentMessage::seal`], which needs proof of the write. Completes
-    /// with [`super::Outcome::Proposed`].
+    /// with `Outcome::Proposed`.
     PersistThenSend {
         /// The id under which the completion is returned.
         ticket: Ticket,
@@ -155,7 +155,7 @@ pub enum Effect {
         then: Option<(To, UnsentMessage)>,
     },
     /// Writes and syncs the `NodeStateEntry` that Taranis adds to `node-state.dat`. Completes with
-    /// [`super::Outcome::Written`].
+    /// `Outcome::Written`.
     WriteNodeState {
         /// The id under which the completion is returned.
         ticket: Ticket,
@@ -166,7 +166,7 @@ pub enum Effect {
     /// sync and no completion. This stores the commit position lazily.
     StoreNodeState(NodeStateEntry),
     /// Writes and syncs `TERM` entries in the recording log. Completes with
-    /// [`super::Outcome::TermHistoryWritten`].
+    /// `Outcome::TermHistoryWritten`.
     WriteTermHistory {
         /// The id under which the completion is returned.
         ticket: Ticket,
@@ -174,13 +174,13 @@ pub enum Effect {
         change: Change,
     },
     /// Compares the recording log's `TERM` entries with the log and repairs them on disk (spec
-    /// 09 §19.4 R, "At start"). Completes with [`super::Outcome::TermHistoryChecked`].
+    /// 09 §19.4 R, "At start"). Completes with `Outcome::TermHistoryChecked`.
     CheckTermHistory {
         /// The id under which the completion is returned.
         ticket: Ticket,
     },
     /// Performs Aeron's `prepareForNewLeadership`, and closes what the previous attempt opened
-    /// (spec 09 §11.2, §12.1). Completes with [`super::Outcome::Done`] once nothing is recording
+    /// (spec 09 §11.2, §12.1). Completes with `Outcome::Done` once nothing is recording
     /// the log any more.
     Prepare {
         /// The id under which the completion is returned.
@@ -190,7 +190,7 @@ pub enum Effect {
         log_position: i64,
     },
     /// Truncates the log recording, or repeats an interrupted truncation. Completes with
-    /// [`super::Outcome::Done`].
+    /// `Outcome::Done`.
     TruncateLog {
         /// The id under which the completion is returned.
         ticket: Ticket,
@@ -198,7 +198,7 @@ pub enum Effect {
         to: i64,
     },
     /// Creates the term's log publication at `position` (spec 09 §13.1). Completes with
-    /// [`super::Outcome::Published`].
+    /// `Outcome::Published`.
     OpenLog {
         /// The id under which the completion is returned.
         ticket: Ticket,
@@ -206,7 +206,7 @@ pub enum Effect {
         position: i64,
     },
     /// Starts recording the leader's log publication, and has the services join it (spec 09 §13.2).
-    /// Completes with [`super::Outcome::Joined`].
+    /// Completes with `Outcome::Joined`.
     JoinAsLeader {
         /// The id under which the completion is returned.
         ticket: Ticket,
@@ -215,7 +215,7 @@ pub enum Effect {
         /// The log position at which to join.
         position: i64,
     },
-    /// Appends the `NewLeadershipTermEvent`. Completes with [`super::Outcome::Done`], or with
+    /// Appends the `NewLeadershipTermEvent`. Completes with `Outcome::Done`, or with
     /// `Failed`, in which case the election requests it again.
     AppendTermEvent {
         /// The id under which the completion is returned.
@@ -226,7 +226,7 @@ pub enum Effect {
         base: i64,
     },
     /// Replays the local recording to the consensus module and the services (spec 09 §13.3).
-    /// Completes with [`super::Outcome::Done`], when `StepInputs::applied` has reached `to`.
+    /// Completes with `Outcome::Done`, when `StepInputs::applied` has reached `to`.
     Replay {
         /// The id under which the completion is returned.
         ticket: Ticket,
@@ -236,8 +236,8 @@ pub enum Effect {
         to: i64,
     },
     /// Replicates the log from the leader's archive (spec 09 §13.5). Reports
-    /// [`super::Outcome::Joined`] if this creates the local recording, and completes with
-    /// [`super::Outcome::Replicated`] when the replication has ended and the recording has stopped.
+    /// `Outcome::Joined` if this creates the local recording, and completes with
+    /// `Outcome::Replicated` when the replication has ended and the recording has stopped.
     Replicate {
         /// The id under which the completion is returned.
         ticket: Ticket,
@@ -252,7 +252,7 @@ pub enum Effect {
     StopReplication,
     /// Replaces the local log with the leader's newest snapshot and the adjoining part of its log,
     /// and then restarts the node from those files (spec 09 §19.4 S). The only completion is
-    /// [`super::Outcome::Failed`], because on success the restart discards this election.
+    /// `Outcome::Failed`, because on success the restart discards this election.
     TakeSnapshot {
         /// The id under which the completion is returned.
         ticket: Ticket,
@@ -262,7 +262,7 @@ pub enum Effect {
         committed: i64,
     },
     /// Subscribes to the leader's log and resolves the local endpoint. Completes with
-    /// [`super::Outcome::Done`].
+    /// `Outcome::Done`.
     SubscribeLog {
         /// The id under which the completion is returned.
         ticket: Ticket,
@@ -272,7 +272,7 @@ pub enum Effect {
         log_session_id: i32,
     },
     /// Waits for the log image, starts recording it, and has the services join it (spec 09 §13.4).
-    /// Completes with [`super::Outcome::Joined`], or with `Failed` if the image does not join at
+    /// Completes with `Outcome::Joined`, or with `Failed` if the image does not join at
     /// `position`.
     JoinLog {
         /// The id under which the completion is returned.
@@ -351,28 +351,22 @@ pub enum Report {
 
 /// The effects of one step, in order. The list is reused, so that a step does not allocate.
 #[derive(Debug, Default)]
-pub struct Effects {
+pub(crate) struct Effects {
     list: Vec<Effect>,
 }
 
 impl Effects {
     /// Creates an empty list with capacity for one step in a cluster of `members` members.
     #[must_use]
-    pub fn with_room_for(members: usize) -> Self {
+    pub(crate) fn with_room_for(members: usize) -> Self {
         Self {
             list: Vec::with_capacity(16 + 4 * members),
         }
     }
 
     /// Removes the effects and returns them in order.
-    pub fn drain(&mut self) -> impl Iterator<Item = Effect> + '_ {
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Effect> + '_ {
         self.list.drain(..)
-    }
-
-    /// Returns whether the list is empty.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.list.is_empty()
     }
 
     pub(crate) fn push(&mut self, effect: Effect) {

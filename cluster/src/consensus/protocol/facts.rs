@@ -6,37 +6,37 @@ use crate::consensus::{recorded::Recorded, rules::Rules};
 
 /// The election's settings, which are fixed for the life of a node. Durations are in nanoseconds.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub(crate) struct Settings {
     /// This member's id, which must be in `members`.
-    pub member_id: i32,
+    pub(crate) member_id: i32,
     /// The ids of all members, in ascending order.
-    pub members: Vec<i32>,
+    pub(crate) members: Vec<i32>,
     /// The consensus rules: Aeron's original ones or a stricter set. They must be the same on all
     /// members.
-    pub rules: Rules,
+    pub(crate) rules: Rules,
     /// The only member that may become a candidate (`aeron.cluster.appointed.leader.id`).
-    pub appointed_leader: Option<i32>,
+    pub(crate) appointed_leader: Option<i32>,
     /// Whether to trust this node's state for one start, although its files look new or incomplete
     /// (spec 09 §19.4 D).
     ///
     /// This is needed to start a new cluster without all of its members. Never leave it set: the
     /// node would also be trusted after its disk had been replaced.
-    pub bootstrap: bool,
+    pub(crate) bootstrap: bool,
     /// How long a leader may be silent before it is presumed lost (`leaderHeartbeatTimeout`).
-    pub leader_heartbeat_timeout_ns: i64,
+    pub(crate) leader_heartbeat_timeout_ns: i64,
     /// The interval between heartbeats (`leaderHeartbeatInterval`).
-    pub leader_heartbeat_interval_ns: i64,
+    pub(crate) leader_heartbeat_interval_ns: i64,
     /// How long the first canvass waits for all members (`startupCanvassTimeout`).
-    pub startup_canvass_timeout_ns: i64,
+    pub(crate) startup_canvass_timeout_ns: i64,
     /// How long a ballot may last (`electionTimeout`).
-    pub election_timeout_ns: i64,
+    pub(crate) election_timeout_ns: i64,
     /// The interval between canvass messages (`electionStatusInterval`).
-    pub election_status_interval_ns: i64,
+    pub(crate) election_status_interval_ns: i64,
     /// The distance in bytes from the end of a catch-up at which the live destination is added:
     /// min(term length / 4, 32 MiB).
-    pub live_join_window: i64,
+    pub(crate) live_join_window: i64,
     /// The application version, which is sent in `NewLeadershipTerm`.
-    pub app_version: i32,
+    pub(crate) app_version: i32,
     /// Whether a doubtful tail is compared with other copies. It is then cut off only after
     /// `ExecutorInput::TailUnconfirmed`.
     pub(crate) compares_tail: bool,
@@ -50,7 +50,7 @@ pub struct Settings {
 impl Settings {
     /// Creates settings with Aeron's defaults (spec 09 §0.1) for member `member_id` of `members`.
     #[must_use]
-    pub fn new(member_id: i32, mut members: Vec<i32>) -> Self {
+    pub(crate) fn new(member_id: i32, mut members: Vec<i32>) -> Self {
         members.sort_unstable();
         members.dedup();
         Self {
@@ -76,38 +76,38 @@ impl Settings {
     /// Returns how long a node that may have lost its state waits for silent members (spec 09 §19.4
     /// D 1).
     #[must_use]
-    pub const fn silence_ns(&self) -> i64 {
+    pub(crate) const fn silence_ns(&self) -> i64 {
         self.election_timeout_ns + 2 * self.leader_heartbeat_timeout_ns
     }
 }
 
 /// The state of the follower's log image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Image {
+pub(crate) struct Image {
     /// The position received so far.
-    pub position: i64,
+    pub(crate) position: i64,
     /// Whether the image has been closed.
-    pub closed: bool,
+    pub(crate) closed: bool,
     /// Whether the image ended at the leader's end of stream.
-    pub end_of_stream: bool,
+    pub(crate) end_of_stream: bool,
 }
 
 /// The read-only inputs of an election step, which the consensus module samples once per duty
 /// cycle.
 #[derive(Clone, Copy, Debug)]
-pub struct StepInputs<'a> {
+pub(crate) struct StepInputs<'a> {
     /// The election's settings.
-    pub settings: &'a Settings,
+    pub(crate) settings: &'a Settings,
     /// The time on the monotonic clock.
-    pub now_ns: i64,
+    pub(crate) now_ns: i64,
     /// The cluster time, which is sent in `NewLeadershipTerm`.
-    pub timestamp: i64,
+    pub(crate) timestamp: i64,
     /// Random bits, fresh for every step.
-    pub random: u64,
+    pub(crate) random: u64,
     /// The position of the log recording: its counter, or its stop position if it is not active.
-    pub recorded: Recorded,
+    pub(crate) recorded: Recorded,
     /// The position up to which the consensus module has consumed the log.
-    pub applied: i64,
+    pub(crate) applied: i64,
     /// A follower's log image, once the follower has subscribed and joined.
-    pub image: Option<Image>,
+    pub(crate) image: Option<Image>,
 }

@@ -12,47 +12,47 @@ use crate::consensus::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CanvassPosition {
     /// The last term in the member's recording log.
-    pub log_leadership_term_id: i64,
+    pub(crate) log_leadership_term_id: i64,
     /// The member's recorded log position.
-    pub log_position: i64,
+    pub(crate) log_position: i64,
     /// The member's promised term. A Java member sends its election's current term.
-    pub leadership_term_id: i64,
+    pub(crate) leadership_term_id: i64,
     /// The sender's member id.
-    pub follower_member_id: i32,
+    pub(crate) follower_member_id: i32,
     /// The sender's protocol version, which distinguishes Taranis from Java.
-    pub protocol_version: i32,
+    pub(crate) protocol_version: i32,
 }
 
 /// A candidate's request for a vote (template 51).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestVote {
     /// The last term in the candidate's recording log.
-    pub log_leadership_term_id: i64,
+    pub(crate) log_leadership_term_id: i64,
     /// The candidate's recorded log position.
-    pub log_position: i64,
+    pub(crate) log_position: i64,
     /// The term of the candidacy.
-    pub candidate_term_id: i64,
+    pub(crate) candidate_term_id: i64,
     /// The sender's member id.
-    pub candidate_member_id: i32,
+    pub(crate) candidate_member_id: i32,
     /// The sender's protocol version, which distinguishes Taranis from Java.
-    pub protocol_version: i32,
+    pub(crate) protocol_version: i32,
 }
 
 /// The response to a vote request (template 52).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Vote {
     /// The term that the vote applies to.
-    pub candidate_term_id: i64,
+    pub(crate) candidate_term_id: i64,
     /// The last term in the voter's recording log.
-    pub log_leadership_term_id: i64,
+    pub(crate) log_leadership_term_id: i64,
     /// The voter's recorded log position.
-    pub log_position: i64,
+    pub(crate) log_position: i64,
     /// The candidate's member id.
-    pub candidate_member_id: i32,
+    pub(crate) candidate_member_id: i32,
     /// The voter's member id.
-    pub follower_member_id: i32,
+    pub(crate) follower_member_id: i32,
     /// Whether the vote is granted.
-    pub vote: bool,
+    pub(crate) vote: bool,
 }
 
 /// A leader's announcement of its term, with the next step that the receiver needs to catch up
@@ -97,7 +97,7 @@ impl NewLeadershipTerm {
     /// member that does not support offers treats one as built for another last term, or as
     /// invalid.
     #[must_use]
-    pub const fn offers_snapshot(&self) -> bool {
+    pub(crate) const fn offers_snapshot(&self) -> bool {
         self.log_leadership_term_id == -1
             && self.next_leadership_term_id == -1
             && self.next_term_base_log_position == -1
@@ -124,11 +124,11 @@ pub const APPEND_POSITION_FLAG_CATCHUP: u8 = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommitPosition {
     /// The leader's term.
-    pub leadership_term_id: i64,
+    pub(crate) leadership_term_id: i64,
     /// The commit position.
-    pub log_position: i64,
+    pub(crate) log_position: i64,
     /// The sender's member id.
-    pub leader_member_id: i32,
+    pub(crate) leader_member_id: i32,
 }
 
 /// A follower's request for a catch-up replay (template 56). The consensus module handles the
@@ -136,20 +136,20 @@ pub struct CommitPosition {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CatchupPosition {
     /// The leader's term.
-    pub leadership_term_id: i64,
+    pub(crate) leadership_term_id: i64,
     /// Where the replay has to start.
-    pub log_position: i64,
+    pub(crate) log_position: i64,
     /// The sender's member id.
-    pub follower_member_id: i32,
+    pub(crate) follower_member_id: i32,
 }
 
 /// A leader's notice that a catch-up replay has ended (template 57).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StopCatchup {
     /// The term of the `AppendPosition` that triggered this message.
-    pub leadership_term_id: i64,
+    pub(crate) leadership_term_id: i64,
     /// The receiver's member id.
-    pub follower_member_id: i32,
+    pub(crate) follower_member_id: i32,
 }
 
 /// A message that may be sent, because it was built from proof that what it reports is on disk.
@@ -189,7 +189,7 @@ pub struct Proven<T>(T);
 impl<T> Proven<T> {
     /// Returns the message to encode.
     #[must_use]
-    pub const fn message(&self) -> &T {
+    pub(crate) const fn message(&self) -> &T {
         &self.0
     }
 }
@@ -214,7 +214,7 @@ impl Proven<AppendPosition> {
 
     /// Creates a position report under Aeron's rules, where the term need not be on disk.
     #[must_use]
-    pub const fn from_memory(
+    pub(crate) const fn from_memory(
         _licence: FromMemory,
         leadership_term_id: i64,
         recorded: Recorded,
@@ -234,7 +234,7 @@ impl Proven<Vote> {
     /// Creates a refusal, for a term that is not above the voter's own. It needs no proof, because
     /// a refusal commits the voter to nothing.
     #[must_use]
-    pub const fn refusal(mut vote: Vote) -> Self {
+    pub(crate) const fn refusal(mut vote: Vote) -> Self {
         vote.vote = false;
         Self(vote)
     }
@@ -252,7 +252,7 @@ pub enum UnsentMessage {
 impl UnsentMessage {
     /// Returns the term that must be on disk before the message is sent.
     #[must_use]
-    pub const fn candidate_term(&self) -> i64 {
+    pub(crate) const fn candidate_term(&self) -> i64 {
         match self {
             Self::RequestVote(request) => request.candidate_term_id,
             Self::Vote(vote) => vote.candidate_term_id,
@@ -297,7 +297,7 @@ impl Message {
     /// Returns whether a failed send is retried until the election changes state (spec 09 §5.5).
     /// Other messages are either repeated periodically or not at all.
     #[must_use]
-    pub const fn is_retried(&self) -> bool {
+    pub(crate) const fn is_retried(&self) -> bool {
         match self {
             Self::RequestVote(_)
             | Self::AppendPosition(_)

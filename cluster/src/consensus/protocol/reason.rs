@@ -108,7 +108,7 @@ impl Reason {
 
     /// Returns a lower-case description for log lines.
     #[must_use]
-    pub const fn text(self) -> &'static str {
+    pub(crate) const fn text(self) -> &'static str {
         match self {
             Self::Cleaned => "cleaned up",
             Self::OnlyMember => "only member",

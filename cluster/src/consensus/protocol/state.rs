@@ -11,7 +11,7 @@ use crate::consensus::term_history::Change;
 /// The state of an election, or of the term that follows it. Each step consumes the state, so no
 /// stale data survives a transition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum State {
+pub(crate) enum State {
     /// The `INIT` state (code 0).
     Init(Init),
     /// The `CANVASS` state (code 1).
@@ -67,7 +67,7 @@ impl State {
 
     /// Returns the state's code in the election state counter.
     #[must_use]
-    pub const fn code(&self) -> Code {
+    pub(crate) const fn code(&self) -> Code {
         match self {
             Self::Init(_) => Code::Init,
             Self::Canvass(_) => Code::Canvass,
@@ -92,7 +92,7 @@ impl State {
 
     /// Returns the leader's data if this is one of the leader states.
     #[must_use]
-    pub const fn leading(&self) -> Option<&Leading> {
+    pub(crate) const fn leading(&self) -> Option<&Leading> {
         match self {
             Self::LeaderLogReplication(state) => Some(&state.leading),
             Self::LeaderReplay(state) => Some(&state.leading),
@@ -202,7 +202,7 @@ pub(crate) enum Stage {
 
 /// The data of the `INIT` state, which cleans up and performs the disk writes before a canvass.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Init {
+pub(crate) struct Init {
     pub(crate) stage: Stage,
     pub(crate) waiting: Option<Ticket>,
     pub(crate) cut: Option<Truncation>,
@@ -224,7 +224,7 @@ impl Init {
 
 /// The data of the `CANVASS` state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Canvass {
+pub(crate) struct Canvass {
     /// When this node has first and last heard from leaders of terms below the one that it has
     /// promised to honour, with no heartbeat timeout in between (09 §19.4 P 5).
     pub(crate) deposed_heard_ns: Option<(i64, i64)>,
@@ -232,7 +232,7 @@ pub struct Canvass {
 
 /// The data of the `NOMINATE` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Nominate {
+pub(crate) struct Nominate {
     pub(crate) deadline_ns: i64,
     /// The pending write of the candidate term, and that term. It is kept here because refusing
     /// another candidate may raise the node's candidate term meanwhile.
@@ -243,22 +243,22 @@ pub struct Nominate {
 
 /// The data of the `CANDIDATE_BALLOT` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CandidateBallot {
+pub(crate) struct CandidateBallot {
     pub(crate) term: i64,
 }
 
 /// The data that a leader keeps from its election to the end of its term.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Leading {
+pub(crate) struct Leading {
     /// The term being led.
-    pub term: i64,
+    pub(crate) term: i64,
     /// The term's base position: the leader's append position when it was elected.
-    pub base: i64,
+    pub(crate) base: i64,
     /// The session id of the log publication, once that has been created.
-    pub log_session_id: Option<i32>,
+    pub(crate) log_session_id: Option<i32>,
     /// Whether a quorum has adopted the term. Until then, the leader publishes, applies and answers
     /// only data that is known to be committed in earlier terms (spec 09 §19.4 G).
-    pub gate_open: bool,
+    pub(crate) gate_open: bool,
     pub(crate) opening: Ticket,
     pub(crate) announced_ns: Option<i64>,
     pub(crate) committed_ns: Option<i64>,
@@ -268,21 +268,21 @@ pub struct Leading {
 
 /// The data of the `LEADER_LOG_REPLICATION` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LeaderLogReplication {
+pub(crate) struct LeaderLogReplication {
     pub(crate) leading: Leading,
     pub(crate) writing: Option<TermWrite>,
 }
 
 /// The data of the `LEADER_REPLAY` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LeaderReplay {
+pub(crate) struct LeaderReplay {
     pub(crate) leading: Leading,
     pub(crate) replay: Option<Ticket>,
 }
 
 /// The data of the `LEADER_INIT` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LeaderInit {
+pub(crate) struct LeaderInit {
     pub(crate) leading: Leading,
     pub(crate) joining: Ticket,
     pub(crate) writing: Option<TermWrite>,
@@ -290,20 +290,20 @@ pub struct LeaderInit {
 
 /// The data of the `LEADER_READY` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LeaderReady {
+pub(crate) struct LeaderReady {
     pub(crate) leading: Leading,
     pub(crate) appending: Option<Ticket>,
 }
 
 /// The data that a follower keeps about its leader, from accepting it to the end of the term.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Following {
+pub(crate) struct Following {
     /// The leader's term.
-    pub term: i64,
+    pub(crate) term: i64,
     /// The log position at which the leader's term begins.
-    pub base: i64,
+    pub(crate) base: i64,
     /// The session id of the leader's log publication.
-    pub log_session_id: i32,
+    pub(crate) log_session_id: i32,
     pub(crate) leader: usize,
     pub(crate) recording_id: i64,
     /// The position that a catch-up must reach, if the local log is behind the leader's.
@@ -326,7 +326,7 @@ pub(crate) enum TermWrite {
 
 /// The data of the `FOLLOWER_LOG_REPLICATION` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FollowerLogReplication {
+pub(crate) struct FollowerLogReplication {
     pub(crate) following: Following,
     pub(crate) term: i64,
     /// The base position of the term being copied, if its `TERM` entry has to be written.
@@ -376,7 +376,7 @@ pub(crate) enum CopyStage {
 
 /// The data of the `FOLLOWER_REPLAY` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FollowerReplay {
+pub(crate) struct FollowerReplay {
     pub(crate) following: Following,
     pub(crate) writing: Option<TermWrite>,
     pub(crate) replay: Option<Ticket>,
@@ -385,14 +385,14 @@ pub struct FollowerReplay {
 
 /// The data of the `FOLLOWER_CATCHUP_INIT` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Subscribing {
+pub(crate) struct Subscribing {
     pub(crate) following: Following,
     pub(crate) ticket: Ticket,
 }
 
 /// The data of the `FOLLOWER_CATCHUP_AWAIT` and `FOLLOWER_LOG_AWAIT` states.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Joining {
+pub(crate) struct Joining {
     pub(crate) following: Following,
     pub(crate) ticket: Ticket,
     pub(crate) writing: Option<TermWrite>,
@@ -400,7 +400,7 @@ pub struct Joining {
 
 /// The data of the `FOLLOWER_CATCHUP` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FollowerCatchup {
+pub(crate) struct FollowerCatchup {
     pub(crate) following: Following,
     pub(crate) live_added: bool,
     /// Whether the driver has yet to change the log's destinations. The catch-up must not end
@@ -415,7 +415,7 @@ pub struct FollowerCatchup {
 
 /// The data of the `FOLLOWER_LOG_INIT` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FollowerLogInit {
+pub(crate) struct FollowerLogInit {
     pub(crate) following: Following,
     /// Whether the catch-up subscription exists and already carries the live log.
     pub(crate) subscribed: bool,
@@ -424,7 +424,7 @@ pub struct FollowerLogInit {
 
 /// The data of the `CLOSED` state, in which no election is running.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Closed {
+pub(crate) enum Closed {
     /// This node is the leader.
     Leader(Leading),
     /// This node is a follower.

@@ -31,7 +31,7 @@ use crate::consensus::{
 
 /// The result of an effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// The effect succeeded and has no result value.
     Done,
     /// The effect failed.

@@ -8,7 +8,7 @@ mod planned;
 mod repair;
 
 pub(crate) use planned::PlannedHistory;
-pub use repair::TermEvent;
+pub(crate) use repair::TermEvent;
 
 /// Proof that a term's `TERM` entry is on disk. A member needs it before it reports that term to
 /// others (spec 09 §19.4 F).
@@ -39,30 +39,30 @@ const _: fn(Vec<TermEntry>) -> TermHistory = TermHistory::read;
 impl TermOnDisk {
     /// Returns the leadership term.
     #[must_use]
-    pub const fn term(self) -> i64 {
+    pub(crate) const fn term(self) -> i64 {
         self.term
     }
 
     /// Returns the log position at which the term begins.
     #[must_use]
-    pub const fn base(self) -> i64 {
+    pub(crate) const fn base(self) -> i64 {
         self.base
     }
 }
 
 /// A `TERM` entry of the recording log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TermEntry {
+pub(crate) struct TermEntry {
     /// The term (`leadershipTermId`).
-    pub term: i64,
+    pub(crate) term: i64,
     /// The log position at which the term begins (`termBaseLogPosition`).
-    pub base: i64,
+    pub(crate) base: i64,
     /// The log position at which the next term begins (`logPosition`), or `None` while the term is
     /// open.
-    pub end: Option<i64>,
+    pub(crate) end: Option<i64>,
     /// Whether the frame at `base` is known to be this term's `NewLeadershipTermEvent`. Only that
     /// frame, not the entry, shows that the term really began (§19.4 G).
-    pub event_in_log: bool,
+    pub(crate) event_in_log: bool,
 }
 
 /// A change to the `TERM` entries. It is synced to disk if the sync level requires that.
@@ -110,7 +110,7 @@ pub enum Change {
 
 /// Proof that a change has been written. A `TermHistory` accepts changes only in this form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TermHistoryWritten(Change);
+pub(crate) struct TermHistoryWritten(Change);
 
 impl TermHistoryWritten {
     /// Creates the proof. Only the writer of `recording.log` may call this, after the write and any
@@ -135,7 +135,7 @@ pub struct TermHistory {
 /// The result of looking up the term that follows another member's last term (spec 09 §11.6, the
 /// `next*` fields).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub(crate) enum Next {
     /// The entry of the next term.
     Entry(TermEntry),
     /// This node's history has no term above the member's last term.
@@ -155,25 +155,25 @@ impl TermHistory {
 
     /// Returns the entries in ascending order of term.
     #[must_use]
-    pub fn entries(&self) -> &[TermEntry] {
+    pub(crate) fn entries(&self) -> &[TermEntry] {
         &self.entries
     }
 
     /// Returns the entry of the highest term.
     #[must_use]
-    pub fn last(&self) -> Option<&TermEntry> {
+    pub(crate) fn last(&self) -> Option<&TermEntry> {
         self.entries.last()
     }
 
     /// Returns the highest term on disk, or -1 if there is none.
     #[must_use]
-    pub fn last_term(&self) -> i64 {
+    pub(crate) fn last_term(&self) -> i64 {
         self.last().map_or(-1, |entry| entry.term)
     }
 
     /// Returns the entry of `term`.
     #[must_use]
-    pub fn entry(&self, term: i64) -> Option<&TermEntry> {
+    pub(crate) fn entry(&self, term: i64) -> Option<&TermEntry> {
         let index = self
             .entries
             .binary_search_by_key(&term, |entry| entry.term)
@@ -192,7 +192,7 @@ impl TermHistory {
 
     /// Looks up the next term for a member whose last term is `term`.
     #[must_use]
-    pub fn next_after(&self, term: i64) -> Next {
+    pub(crate) fn next_after(&self, term: i64) -> Next {
         match self.entry(term.saturating_add(1)) {
             Some(entry) => Next::Entry(*entry),
             None if self.last_term() > term => Next::Hole,
@@ -206,14 +206,14 @@ impl TermHistory {
     /// term at that base, so the log before it is committed. This is the third of the spec's lower
     /// bounds on the commit position (§19.4 G, "floor").
     #[must_use]
-    pub fn proven_base(&self, strict_from: i64) -> Option<i64> {
+    pub(crate) fn proven_base(&self, strict_from: i64) -> Option<i64> {
         let newest = self.entries.iter().rev().find(|entry| entry.event_in_log)?;
         (newest.term >= strict_from).then_some(newest.base)
     }
 
     /// Applies a change that has been written. If the change opens a term, returns the proof for
     /// it.
-    pub fn complete(&mut self, written: TermHistoryWritten) -> Option<TermOnDisk> {
+    pub(crate) fn complete(&mut self, written: TermHistoryWritten) -> Option<TermOnDisk> {
         self.apply(written.0);
         match written.0 {
             Change::Term { term, .. } | Change::AeronTerm { term, .. } => self.proof(term),

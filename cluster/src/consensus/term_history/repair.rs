@@ -6,11 +6,11 @@ use super::{GAP_MAX, PlannedHistory, TermEntry, TermHistory};
 /// A `NewLeadershipTermEvent` found in the log. Apart from padding, it is the first frame of its
 /// term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TermEvent {
+pub(crate) struct TermEvent {
     /// The event's `leadershipTermId`.
-    pub term: i64,
+    pub(crate) term: i64,
     /// The event's `termBaseLogPosition`, where the frame or the padding before it starts.
-    pub base: i64,
+    pub(crate) base: i64,
 }
 
 impl TermHistory {

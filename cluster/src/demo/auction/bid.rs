@@ -16,7 +16,7 @@
 /// The minimum length of a bid, in bytes.
 pub const BID_LENGTH: usize = 24;
 /// The minimum length of an answer, in bytes.
-pub const ANSWER_LENGTH: usize = 40;
+pub(crate) const ANSWER_LENGTH: usize = 40;
 
 /// The number of bid ids that need to be unique only within a session. Ids from this value on are
 /// unique across all sessions.
@@ -60,7 +60,7 @@ impl Bid {
 
     /// Returns the key by which duplicates of this bid are detected. `session` is the id of the
     /// session that sent it.
-    pub fn name(&self, session: Option<i64>) -> i64 {
+    pub(crate) fn name(&self, session: Option<i64>) -> i64 {
         match session {
             Some(session) if (0..SESSIONS_OWN).contains(&self.id) => {
                 session.wrapping_mul(SESSIONS_OWN).wrapping_add(self.id)
@@ -94,7 +94,7 @@ impl Answer {
 
     /// Encodes the answer into `bytes`, padded with zeros to `size`. It allocates only if the
     /// buffer has to grow.
-    pub fn encode_into(&self, bytes: &mut Vec<u8>, size: usize) {
+    pub(crate) fn encode_into(&self, bytes: &mut Vec<u8>, size: usize) {
         bytes.clear();
         for word in [self.bid_id, self.winner, self.best_price] {
             bytes.extend_from_slice(&word.to_le_bytes());

@@ -10,7 +10,7 @@ pub mod application;
 pub mod bid;
 mod query;
 mod remembered;
-pub mod rounds;
+pub(crate) mod rounds;
 mod snapshot;
 
 use bid::{Answer, Bid, digest};

@@ -9,7 +9,7 @@ use super::bid::{Answer, Bid};
 ///
 /// # Errors
 /// Fails if a request fails, or if its response is not an answer of the auction.
-pub fn bid_through(
+pub(crate) fn bid_through(
     mut request: impl FnMut(&[u8]) -> Result<Option<Answer>, Box<dyn Error>>,
     customer_id: i64,
     mut price: i64,

@@ -51,7 +51,7 @@ pub struct RosterReport {
     /// The number of walks that had a majority left in the end, and so had to converge.
     pub converged: u64,
     /// The number of terms that had a leader.
-    pub terms: u64,
+    pub(crate) terms: u64,
     /// The number of rosters with a voter more or less.
     pub voter_changes: u64,
     /// The number of disks that were wiped.

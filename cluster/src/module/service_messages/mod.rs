@@ -64,7 +64,7 @@ impl ServiceMessages {
     }
 
     /// Returns the id of the service.
-    pub const fn service_id(&self) -> i32 {
+    pub(crate) const fn service_id(&self) -> i32 {
         self.service_id
     }
 
@@ -162,7 +162,7 @@ impl ServiceMessages {
     }
 
     /// Returns whether the log has messages that the local service has not sent yet.
-    pub const fn lacks_some(&self) -> bool {
+    pub(crate) const fn lacks_some(&self) -> bool {
         self.next_id <= self.log_id
     }
 
@@ -175,7 +175,7 @@ impl ServiceMessages {
     /// # Errors
     /// Returns [`ModuleError::MissedMessages`] if there are any: the service does not behave the
     /// same on all members.
-    pub fn check_missed(&mut self, read: i64) -> Result<(), ModuleError> {
+    pub(crate) fn check_missed(&mut self, read: i64) -> Result<(), ModuleError> {
         if !self.lacks_some() || self.log_position > read {
             return Ok(());
         }
@@ -188,7 +188,7 @@ impl ServiceMessages {
     }
 
     /// Returns the snapshot record that precedes [`Self::messages`]. Call it after the service has
-    /// acknowledged the snapshot position, and after [`Self::check_missed`].
+    /// acknowledged the snapshot position, and after `check_missed`.
     pub fn tracker(&self) -> PendingMessageTracker {
         let next_id = if self.buffer.len() == 0 {
             self.log_id.wrapping_add(1)
@@ -217,7 +217,7 @@ impl ServiceMessages {
     }
 
     /// Loads a snapshot's [`Self::tracker`] record. Load its messages next, and then call
-    /// [`Self::check_loaded`].
+    /// `check_loaded`.
     pub fn load(&mut self, tracker: &PendingMessageTracker) {
         *self = Self {
             next_id: tracker.next_service_session_id,
@@ -245,7 +245,7 @@ impl ServiceMessages {
     /// # Errors
     /// Returns [`ModuleError::PendingMessages`] if their number does not match the tracker record
     /// (09 §9.4).
-    pub fn check_loaded(&self) -> Result<(), ModuleError> {
+    pub(crate) fn check_loaded(&self) -> Result<(), ModuleError> {
         let expected = self.id_of(self.buffer.len());
         if self.next_id == expected {
             return Ok(());

@@ -25,7 +25,7 @@ use crate::{
 impl Sessions {
     /// Sends pending redirects and rejections to clients that have connected, and drops those that
     /// have timed out. Does nothing while the leader is unknown. Returns the work count.
-    pub fn send_answers(&mut self, time: Time) -> usize {
+    pub(crate) fn send_answers(&mut self, time: Time) -> usize {
         if self.leader_member_id().is_none() {
             return 0;
         }
@@ -37,7 +37,7 @@ impl Sessions {
     /// It opens sessions for connected and authenticated clients, closes sessions that have timed
     /// out or are closing, and sends pending events to the other clients. One call handles a
     /// bounded number of sessions, and the next call continues with the others.
-    pub fn check(&mut self, log: &mut LogPublisher, time: Time) -> usize {
+    pub(crate) fn check(&mut self, log: &mut LogPublisher, time: Time) -> usize {
         if !log.has_begun() {
             return 0;
         }

@@ -13,7 +13,7 @@ use crate::consensus::codecs::EventCode;
 /// A session error to be logged and counted. Each variant describes its effect on the session.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum SessionFault {
+pub(crate) enum SessionFault {
     /// A client sent a malformed ingress message, which was skipped.
     #[error("ingress message: {0}")]
     Ingress(Malformed),
@@ -93,7 +93,7 @@ pub enum SessionFault {
 
 impl SessionFault {
     /// Returns whether this member must stop leading because of the error.
-    pub fn ends_leadership(&self) -> bool {
+    pub(crate) fn ends_leadership(&self) -> bool {
         matches!(self, Self::Log(_))
     }
 }

@@ -25,7 +25,7 @@ const ATTEMPTS: usize = 3;
 /// An append writes a whole event or nothing, and returns the log position after the event. Only
 /// [`Self::append_session_open`] allocates.
 #[derive(Debug)]
-pub struct LogPublisher {
+pub(crate) struct LogPublisher {
     publication: ExclusivePublication,
     leadership_term_id: i64,
     has_begun: bool,
@@ -42,7 +42,7 @@ pub struct LogPublisher {
 /// The reason why an event was not appended to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum NotAppended {
+pub(crate) enum NotAppended {
     /// The log publication refused the event.
     #[error("log publication: {0}")]
     Refused(#[from] Refused),
@@ -65,7 +65,7 @@ pub enum NotAppended {
 impl NotAppended {
     /// Returns whether the same append may succeed later. A publication that is closed or has
     /// reached its maximum position ends the leadership.
-    pub fn is_temporary(self) -> bool {
+    pub(crate) fn is_temporary(self) -> bool {
         match self {
             Self::Refused(refused) => refused.is_temporary(),
             Self::NotBegun { .. } => true,
@@ -76,23 +76,23 @@ impl NotAppended {
 
 /// The fields of a [`NewLeadershipTermEvent`] that the publisher cannot supply itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TermBeginning {
+pub(crate) struct TermBeginning {
     /// The cluster time at which the term begins.
-    pub timestamp: i64,
+    pub(crate) timestamp: i64,
     /// The log position at which the term begins, as decided by the election.
-    pub term_base_log_position: i64,
+    pub(crate) term_base_log_position: i64,
     /// The id of this member, the leader.
-    pub leader_member_id: i32,
+    pub(crate) leader_member_id: i32,
     /// The unit of cluster time.
-    pub time_unit: ClusterTimeUnit,
+    pub(crate) time_unit: ClusterTimeUnit,
     /// The application's semantic version, packed into an integer.
-    pub app_version: i32,
+    pub(crate) app_version: i32,
 }
 
 impl LogPublisher {
     /// Creates the publisher for a term. `publication` must start at the term's base position
     /// (09 §13.1).
-    pub fn new(publication: ExclusivePublication, leadership_term_id: i64) -> Self {
+    pub(crate) fn new(publication: ExclusivePublication, leadership_term_id: i64) -> Self {
         Self {
             publication,
             leadership_term_id,
@@ -115,27 +115,27 @@ impl LogPublisher {
     }
 
     /// Returns the leadership term id.
-    pub fn leadership_term_id(&self) -> i64 {
+    pub(crate) fn leadership_term_id(&self) -> i64 {
         self.leadership_term_id
     }
 
     /// Returns whether the term's first event has been appended.
-    pub fn has_begun(&self) -> bool {
+    pub(crate) fn has_begun(&self) -> bool {
         self.has_begun
     }
 
     /// Returns the log position after the last appended event.
-    pub fn position(&self) -> i64 {
+    pub(crate) fn position(&self) -> i64 {
         self.publication.position()
     }
 
     /// Returns the publication's session id, which is the term's `logSessionId`.
-    pub fn session_id(&self) -> i32 {
+    pub(crate) fn session_id(&self) -> i32 {
         self.publication.session_id()
     }
 
     /// Returns the log publication, for managing its destinations and ending it.
-    pub fn publication(&mut self) -> &mut ExclusivePublication {
+    pub(crate) fn publication(&mut self) -> &mut ExclusivePublication {
         &mut self.publication
     }
 
@@ -147,7 +147,7 @@ impl LogPublisher {
     ///
     /// # Errors
     /// Returns [`NotAppended`]. Use [`NotAppended::is_temporary`] to decide whether to retry.
-    pub fn begin_term(&mut self, beginning: &TermBeginning) -> Result<i64, NotAppended> {
+    pub(crate) fn begin_term(&mut self, beginning: &TermBeginning) -> Result<i64, NotAppended> {
         let leadership_term_id = self.leadership_term_id;
         if self.has_begun {
             return Err(NotAppended::HasBegun { leadership_term_id });
@@ -184,7 +184,7 @@ impl LogPublisher {
     /// As for [`Self::begin_term`]. [`Refused::MessageTooLong`] means that the message exceeds the
     /// log's maximum message length.
     #[inline]
-    pub fn append_message(
+    pub(crate) fn append_message(
         &mut self,
         cluster_session_id: i64,
         timestamp: i64,
@@ -202,7 +202,7 @@ impl LogPublisher {
     ///
     /// # Errors
     /// As for [`Self::append_message`].
-    pub fn append_session_open(
+    pub(crate) fn append_session_open(
         &mut self,
         event: &SessionOpenEvent<'_>,
     ) -> Result<i64, NotAppended> {
@@ -217,7 +217,7 @@ impl LogPublisher {
     ///
     /// # Errors
     /// As for [`Self::begin_term`].
-    pub fn append_session_close(
+    pub(crate) fn append_session_close(
         &mut self,
         cluster_session_id: i64,
         timestamp: i64,
@@ -237,7 +237,7 @@ impl LogPublisher {
     ///
     /// # Errors
     /// As for [`Self::begin_term`].
-    pub fn append_timer(
+    pub(crate) fn append_timer(
         &mut self,
         correlation_id: i64,
         timestamp: i64,
@@ -256,7 +256,7 @@ impl LogPublisher {
     ///
     /// # Errors
     /// As for [`Self::begin_term`].
-    pub fn append_cluster_action(
+    pub(crate) fn append_cluster_action(
         &mut self,
         timestamp: i64,
         action: ClusterAction,

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Start with [`Sessions`], the session table, which the consensus module's agent drives. It never
-//! blocks and reads no clock: each call passes in what it needs, including the [`Time`].
+//! blocks and reads no clock: each call passes in what it needs, including the `Time`.
 //!
 //! `Sessions` only dispatches to these parts, each of which has its own state:
 //!
@@ -51,11 +51,12 @@ pub(super) mod upkeep;
 
 pub(crate) use backups::node_request::{NodeRequest, RequestKind};
 pub(crate) use callers::CallerBinding;
-pub use fault::SessionFault;
-pub use ingress::Ingress;
-pub use log_publisher::{LogPublisher, NotAppended, TermBeginning};
+pub(crate) use fault::SessionFault;
+pub(crate) use ingress::Ingress;
+pub(crate) use log_publisher::{LogPublisher, NotAppended, TermBeginning};
 pub(crate) use pending::ids::Entropy;
 pub(crate) use queries::Batch;
-pub use session::{ClusterSession, SessionState};
-pub use settings::SessionSettings;
-pub use table::{SessionRole, Sessions, Time};
+pub(crate) use session::SessionState;
+pub(crate) use settings::SessionSettings;
+pub use table::Sessions;
+pub(crate) use table::{SessionRole, Time};

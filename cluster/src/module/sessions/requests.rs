@@ -43,7 +43,7 @@ impl Sessions {
     /// A leader reads nothing until it has appended its term's first event, because it may not
     /// respond before then. A message that the log back-pressures stays in its image and is read
     /// again.
-    pub fn poll_ingress(
+    pub(crate) fn poll_ingress(
         &mut self,
         ingress: &mut Ingress,
         mut role: SessionRole<'_>,

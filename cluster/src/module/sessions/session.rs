@@ -10,7 +10,7 @@ use crate::consensus::codecs::{CloseReason, log::SessionOpenEvent};
 
 /// A client session whose open event is in the log. On the leader, that event may be uncommitted.
 #[derive(Debug)]
-pub struct ClusterSession {
+pub(crate) struct ClusterSession {
     pub(super) id: i64,
     pub(super) correlation_id: i64,
     pub(super) response: Response,
@@ -62,7 +62,7 @@ impl From<&Header> for IngressPosition {
 
 /// The state of a client session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SessionState {
+pub(crate) enum SessionState {
     /// The client may send messages.
     Open,
     /// The session is closing, and the leader has yet to append its close event.
@@ -124,48 +124,42 @@ impl ClusterSession {
     }
 
     /// Returns the cluster session id.
-    pub fn id(&self) -> i64 {
+    #[cfg(test)]
+    pub(crate) fn id(&self) -> i64 {
         self.id
     }
 
     /// Returns the correlation id of the request that opened the session.
-    pub fn correlation_id(&self) -> i64 {
+    #[cfg(test)]
+    pub(crate) fn correlation_id(&self) -> i64 {
         self.correlation_id
-    }
-
-    /// Returns the channel on which the client receives responses.
-    pub fn response_channel(&self) -> &str {
-        &self.response.channel
-    }
-
-    /// Returns the stream id on which the client receives responses.
-    pub fn response_stream_id(&self) -> i32 {
-        self.response.stream_id
     }
 
     /// Returns the client's authenticated principal. It is empty without authentication, and for a
     /// session loaded from a snapshot.
-    pub fn encoded_principal(&self) -> &[u8] {
+    pub(crate) fn encoded_principal(&self) -> &[u8] {
         &self.encoded_principal
     }
 
     /// Returns the log position after the session's open event.
-    pub fn opened_log_position(&self) -> i64 {
+    #[cfg(test)]
+    pub(crate) fn opened_log_position(&self) -> i64 {
         self.opened_log_position
     }
 
     /// Returns the cluster time of the session's last event in the log.
-    pub fn time_of_last_activity(&self) -> i64 {
+    #[cfg(test)]
+    pub(crate) fn time_of_last_activity(&self) -> i64 {
         self.time_of_last_activity
     }
 
     /// Returns whether the session is open or closing, and why.
-    pub fn state(&self) -> SessionState {
+    pub(crate) fn state(&self) -> SessionState {
         self.state
     }
 
     /// Returns whether the client may send messages.
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.state == SessionState::Open
     }
 

@@ -4,25 +4,25 @@ use taranis_transport::uri::{ChannelUri, UriError, response_channel};
 
 /// A member's session settings, named as in the consensus module's settings (08 §8.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SessionSettings {
+pub(crate) struct SessionSettings {
     /// The cluster id, used in the session counters.
-    pub cluster_id: i32,
+    pub(crate) cluster_id: i32,
     /// The id of this member.
-    pub member_id: i32,
+    pub(crate) member_id: i32,
     /// The ingress endpoints of all members, as a comma-separated list of `id=host:port` (08 §3.5).
-    pub ingress_endpoints: String,
+    pub(crate) ingress_endpoints: String,
     /// A channel whose parameters override those of every response channel. Unused if empty.
-    pub egress_channel: String,
+    pub(crate) egress_channel: String,
     /// Whether clients on this machine may use IPC.
-    pub ingress_ipc_allowed: bool,
+    pub(crate) ingress_ipc_allowed: bool,
     /// The maximum number of sessions, including those that are still connecting.
-    pub max_concurrent_sessions: usize,
+    pub(crate) max_concurrent_sessions: usize,
     /// The time without a message from a client after which its session is closed.
-    pub session_timeout_ns: i64,
+    pub(crate) session_timeout_ns: i64,
     /// The leader heartbeat timeout, which is sent to clients in session events.
-    pub leader_heartbeat_timeout_ns: i64,
+    pub(crate) leader_heartbeat_timeout_ns: i64,
     /// The maximum number of ingress fragments read per duty cycle.
-    pub ingress_fragment_limit: usize,
+    pub(crate) ingress_fragment_limit: usize,
 }
 
 impl Default for SessionSettings {

@@ -37,17 +37,17 @@ use crate::{
 
 /// The current time, read once per duty cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Time {
+pub(crate) struct Time {
     /// Monotonic nanoseconds. Session timeouts use this clock, so that a step of the system clock
     /// closes no session.
-    pub mono_ns: i64,
+    pub(crate) mono_ns: i64,
     /// The cluster time, in the cluster's time unit, which is written to the log.
-    pub timestamp: i64,
+    pub(crate) timestamp: i64,
 }
 
 /// The role in which this member handles client messages.
 #[derive(Debug)]
-pub enum SessionRole<'a> {
+pub(crate) enum SessionRole<'a> {
     /// The member is the leader, and appends to this log.
     Leader(&'a mut LogPublisher),
     /// The member is a follower, and redirects clients to the leader.
@@ -59,14 +59,14 @@ pub enum SessionRole<'a> {
 /// # Calls
 ///
 /// * When following or replaying: `on_session_open`, `on_session_close` and `on_session_messages`.
-/// * In each duty cycle outside elections: [`Sessions::poll_ingress`] (a leader only in ACTIVE).
-/// * On each slow tick: [`Sessions::send_answers`], and on an ACTIVE leader [`Sessions::check`].
-/// * When the leader's commit position advances: [`Sessions::sweep`].
-/// * On a service's `CloseSession`: [`Sessions::on_service_close`].
-/// * When an election begins: [`Sessions::prepare_for_election`].
-/// * When an election ends: [`Sessions::lead`] or [`Sessions::follow`].
+/// * In each duty cycle outside elections: `Sessions::poll_ingress` (a leader only in ACTIVE).
+/// * On each slow tick: `Sessions::send_answers`, and on an ACTIVE leader `Sessions::check`.
+/// * When the leader's commit position advances: `Sessions::sweep`.
+/// * On a service's `CloseSession`: `Sessions::on_service_close`.
+/// * When an election begins: `Sessions::prepare_for_election`.
+/// * When an election ends: `Sessions::lead` or `Sessions::follow`.
 /// * For recovery: the `load_` functions.
-/// * For snapshots: [`Sessions::snapshot`] and [`Sessions::next_committed_session_id`].
+/// * For snapshots: `Sessions::snapshot` and `Sessions::next_committed_session_id`.
 ///
 /// # Threading
 ///
@@ -92,7 +92,7 @@ pub struct Sessions {
 
 impl Sessions {
     /// Creates an empty table. Session ids start at 1.
-    pub fn new(settings: SessionSettings, aeron: Aeron) -> Self {
+    pub(crate) fn new(settings: SessionSettings, aeron: Aeron) -> Self {
         Self {
             messenger: Messenger::new(settings, aeron),
             open: OpenSessions::default(),
@@ -111,44 +111,46 @@ impl Sessions {
     }
 
     /// Sets the authenticator and the authorisation service for all later requests.
-    pub fn guard(&mut self, access_control: AccessControl) {
+    pub(crate) fn guard(&mut self, access_control: AccessControl) {
         self.authentication.set_access_control(access_control);
     }
 
     /// Returns the open or closing session with this id.
-    pub fn get(&self, id: i64) -> Option<&ClusterSession> {
+    #[cfg(test)]
+    pub(crate) fn get(&self, id: i64) -> Option<&ClusterSession> {
         self.open.get(id)
     }
 
     /// Returns the number of open and closing sessions.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.open.len()
     }
 
     /// Returns whether there are no sessions.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// Returns the number of connect requests in progress.
-    pub fn pending(&self) -> usize {
+    pub(crate) fn pending(&self) -> usize {
         self.connecting.len()
     }
 
     /// Returns the next sequential session id.
-    pub fn next_session_id(&self) -> i64 {
+    #[cfg(test)]
+    pub(crate) fn next_session_id(&self) -> i64 {
         self.ids.next()
     }
 
     /// Returns the next session id as of the commit position, which is the value that a snapshot
     /// stores.
-    pub fn next_committed_session_id(&self) -> i64 {
+    pub(crate) fn next_committed_session_id(&self) -> i64 {
         self.ids.next_committed()
     }
 
     /// Returns the number of clients that have timed out since the table was created. It feeds the
     /// counter with type id 213.
-    pub fn timed_out_clients(&self) -> i64 {
+    pub(crate) fn timed_out_clients(&self) -> i64 {
         self.upkeep.timed_out()
     }
 
@@ -169,12 +171,12 @@ impl Sessions {
     }
 
     /// Drains the queued errors. The caller must check each with [`SessionFault::ends_leadership`].
-    pub fn take_faults(&mut self) -> impl Iterator<Item = SessionFault> + '_ {
+    pub(crate) fn take_faults(&mut self) -> impl Iterator<Item = SessionFault> + '_ {
         self.messenger.take_faults()
     }
 
     /// Applies a session open event from the log. `position` is the log position after the event.
-    pub fn on_session_open(&mut self, event: &SessionOpenEvent<'_>, position: i64) {
+    pub(crate) fn on_session_open(&mut self, event: &SessionOpenEvent<'_>, position: i64) {
         let session = ClusterSession::opened(event, position);
         self.ids.on_committed(session.id.saturating_add(1));
         self.upkeep.watch(&session);
@@ -182,13 +184,13 @@ impl Sessions {
     }
 
     /// Applies a session close event from the log. An unknown session is ignored.
-    pub fn on_session_close(&mut self, event: &SessionCloseEvent) {
+    pub(crate) fn on_session_close(&mut self, event: &SessionCloseEvent) {
         self.open.remove(event.cluster_session_id);
     }
 
     /// Updates a session's last activity time from an entry of the log with `count` messages. Service
     /// messages, which have negative ids, are ignored.
-    pub fn on_session_messages(&mut self, id: i64, timestamp: i64, count: usize) {
+    pub(crate) fn on_session_messages(&mut self, id: i64, timestamp: i64, count: usize) {
         if let Some(session) = self.open.get_mut(id) {
             session.time_of_last_activity = timestamp;
         }
@@ -196,7 +198,7 @@ impl Sessions {
     }
 
     /// Loads a session from a snapshot. A record with a close reason is loaded as closing.
-    pub fn load_session(&mut self, record: &snapshot::ClusterSession<'_>) {
+    pub(crate) fn load_session(&mut self, record: &snapshot::ClusterSession<'_>) {
         let event = SessionOpenEvent {
             leadership_term_id: self.messenger.leadership_term_id(),
             correlation_id: record.correlation_id,
@@ -215,7 +217,7 @@ impl Sessions {
     }
 
     /// Sets the next session id from a snapshot.
-    pub fn load_next_session_id(&mut self, next_session_id: i64) {
+    pub(crate) fn load_next_session_id(&mut self, next_session_id: i64) {
         self.ids.load(next_session_id);
     }
 
@@ -229,7 +231,7 @@ impl Sessions {
 
     /// Returns the snapshot records of all sessions, ordered by id. Only a close by a service is
     /// stored, because the other close reasons are known only to the leader.
-    pub fn snapshot(&self) -> impl Iterator<Item = snapshot::ClusterSession<'_>> {
+    pub(crate) fn snapshot(&self) -> impl Iterator<Item = snapshot::ClusterSession<'_>> {
         let mut sessions: Vec<&ClusterSession> = self.open.iter().collect();
         sessions.sort_unstable_by_key(|session| session.id);
         sessions
@@ -251,7 +253,7 @@ impl Sessions {
     }
 
     /// Advances the commit position, and notifies clients whose open events are now committed.
-    pub fn sweep(&mut self, committed: Committed) {
+    pub(crate) fn sweep(&mut self, committed: Committed) {
         self.callers.table.commit(committed.position());
         if let Some(next) = self.open.sweep(committed.position()) {
             self.ids.on_committed(next);
@@ -263,7 +265,12 @@ impl Sessions {
 
     /// Handles a service's request to close a session. Every member marks the session as closing,
     /// and the leader, in state ACTIVE, appends the close event.
-    pub fn on_service_close(&mut self, cluster_session_id: i64, role: SessionRole<'_>, time: Time) {
+    pub(crate) fn on_service_close(
+        &mut self,
+        cluster_session_id: i64,
+        role: SessionRole<'_>,
+        time: Time,
+    ) {
         let Some(session) = self.open.get_mut(cluster_session_id) else {
             return;
         };
@@ -280,7 +287,7 @@ impl Sessions {
     /// Sessions opened after that position and pending connect requests are closed, and closes
     /// appended after it are undone. All egress publications are closed, unless this member expects
     /// to lead.
-    pub fn prepare_for_election(&mut self, log_position: i64) {
+    pub(crate) fn prepare_for_election(&mut self, log_position: i64) {
         let keeps_egress = self.handover.expects_to_lead();
         if let Some(next) = self
             .open
@@ -296,7 +303,7 @@ impl Sessions {
 
     /// Makes this member the leader. It connects to the clients of all open sessions and notifies
     /// them. Clients that are gone time out, even after a restart of the whole cluster.
-    pub fn lead(&mut self, leadership_term_id: i64, time: Time) {
+    pub(crate) fn lead(&mut self, leadership_term_id: i64, time: Time) {
         let &SessionSettings {
             member_id,
             cluster_id,
@@ -321,7 +328,7 @@ impl Sessions {
     }
 
     /// Records the leadership term and the leader that this member now follows.
-    pub fn follow(&mut self, leadership_term_id: i64, leader_member_id: i32) {
+    pub(crate) fn follow(&mut self, leadership_term_id: i64, leader_member_id: i32) {
         self.messenger.follow(leadership_term_id, leader_member_id);
         if self.messenger.leads() {
             self.upkeep.lead(&self.open);
@@ -342,7 +349,7 @@ impl Sessions {
     }
 
     /// Returns the id of the leader, or `None` until the current election has completed.
-    pub fn leader_member_id(&self) -> Option<i32> {
+    pub(crate) fn leader_member_id(&self) -> Option<i32> {
         self.messenger.leader_member_id()
     }
 }

@@ -97,7 +97,7 @@ impl Timers {
     }
 
     /// Returns the earliest deadline.
-    pub fn next_deadline(&self) -> Option<i64> {
+    pub(crate) fn next_deadline(&self) -> Option<i64> {
         self.pending.first().map(|(deadline, _)| deadline)
     }
 
@@ -172,7 +172,7 @@ impl Timers {
     }
 
     /// Returns the number of events kept because a service may not have read them.
-    pub fn unread_events(&self) -> usize {
+    pub(crate) fn unread_events(&self) -> usize {
         self.events.len()
     }
 }

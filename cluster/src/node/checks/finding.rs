@@ -29,7 +29,7 @@ impl Status {
     }
 
     /// Returns a finding with this status.
-    pub fn because(self, found: impl Into<String>, advice: impl Into<String>) -> Finding {
+    pub(crate) fn because(self, found: impl Into<String>, advice: impl Into<String>) -> Finding {
         Finding {
             status: self,
             advice: Some(advice.into()),
@@ -42,18 +42,18 @@ impl Status {
 #[derive(Debug)]
 pub struct Finding {
     /// How the check has ended.
-    pub status: Status,
+    pub(crate) status: Status,
     /// What it has found.
-    pub found: String,
+    pub(crate) found: String,
     /// What to change. Only a check that passes has none.
-    pub advice: Option<String>,
+    pub(crate) advice: Option<String>,
     /// The error with which a node refuses to start, if it does.
-    pub refusal: Option<NodeError>,
+    pub(crate) refusal: Option<NodeError>,
 }
 
 impl Finding {
     /// Returns the finding of a check that has passed.
-    pub fn ok(found: impl Into<String>) -> Self {
+    pub(crate) fn ok(found: impl Into<String>) -> Self {
         Self {
             status: Status::Ok,
             found: found.into(),

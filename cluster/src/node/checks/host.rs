@@ -19,13 +19,13 @@ impl Host {
     }
 
     /// Returns the trimmed text of a file, whose path is relative to the root.
-    pub fn read(&self, file: &str) -> Option<String> {
+    pub(crate) fn read(&self, file: &str) -> Option<String> {
         let text = fs::read_to_string(self.root.join(file)).ok()?;
         Some(text.trim().to_owned())
     }
 
     /// Returns the cores in a file with a list such as `0-3,6`. A missing file lists none.
-    pub fn cores(&self, file: &str) -> BTreeSet<usize> {
+    pub(crate) fn cores(&self, file: &str) -> BTreeSet<usize> {
         let range = |text: &str| {
             let (first, last) = text.split_once('-').unwrap_or((text, text));
             Some(first.parse::<u16>().ok()?..=last.parse().ok()?)
@@ -55,7 +55,7 @@ impl Host {
     }
 
     /// Returns the type and the options of the mount that a canonical path is on.
-    pub fn mount(&self, path: &Path) -> Option<(String, String)> {
+    pub(crate) fn mount(&self, path: &Path) -> Option<(String, String)> {
         let mounts = self.read("proc/self/mounts")?;
         let covering = mounts.lines().filter_map(|line| {
             let mut fields = line.split(' ').skip(1);

@@ -172,7 +172,7 @@ pub(crate) fn own_member(settings: &NodeSettings) -> Option<&Member> {
 }
 
 /// Returns the host of a member's consensus endpoint, which the other members are certain to reach.
-pub fn host_of(member: &Member) -> &str {
+pub(crate) fn host_of(member: &Member) -> &str {
     (member.consensus.rsplit_once(':')).map_or(member.consensus.as_str(), |(host, _)| host)
 }
 

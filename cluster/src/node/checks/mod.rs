@@ -12,15 +12,15 @@ pub mod file_systems;
 pub mod finding;
 pub mod host;
 pub mod limits;
-pub mod listeners;
-pub mod mtu;
+pub(crate) mod listeners;
+pub(crate) mod mtu;
 mod network;
 pub(super) mod open_archive;
 pub mod own_node;
 pub(crate) mod safety;
 pub(super) mod session_capacity;
 pub(super) mod shared_driver;
-pub mod space;
+pub(crate) mod space;
 
 use std::sync::Once;
 
@@ -120,7 +120,7 @@ impl<'a> Subject<'a> {
 }
 
 /// Returns the kind of process that the settings describe.
-pub fn role_of(settings: &NodeSettings) -> ProcessRole {
+pub(crate) fn role_of(settings: &NodeSettings) -> ProcessRole {
     let (backup, default) = (&settings.backup, NodeSettings::default().backup);
     if !backup.consensus_endpoints.is_empty() || backup.endpoint != default.endpoint {
         ProcessRole::Backup
@@ -179,7 +179,7 @@ pub(super) fn at_start(
 }
 
 /// Logs the limits of this process's cgroup that may harm it. Only the first call has an effect.
-pub fn check_limits(settings: &NodeSettings) {
+pub(crate) fn check_limits(settings: &NodeSettings) {
     static CHECKED: Once = Once::new();
     CHECKED.call_once(|| {
         let subject = Subject::new(settings, &[], OwnNode::Starting, false);

@@ -46,7 +46,7 @@ pub(crate) fn driver_settings(settings: &NodeSettings) -> DriverSettings {
 /// other members. A narrower link further along the path is not visible.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct MtuCheck {
+pub(crate) struct MtuCheck {
     route: Route,
     /// The MTU of new streams, and the setting that it comes from.
     configured: (u64, &'static str),
@@ -72,7 +72,7 @@ impl Route {
 impl MtuCheck {
     /// Checks a member's routes, and blocks while it resolves their names. It sends nothing to the
     /// members. Returns `None` if the settings are not a member's, or if no route is found.
-    pub fn of(settings: &NodeSettings) -> Option<Self> {
+    pub(crate) fn of(settings: &NodeSettings) -> Option<Self> {
         Self::with(settings, |it| address_of(it, &settings.driver).ok()?)
     }
 
@@ -118,7 +118,7 @@ impl MtuCheck {
     }
 
     /// Returns what to change, or `None` if every datagram fits.
-    pub fn advice(&self) -> Option<String> {
+    pub(crate) fn advice(&self) -> Option<String> {
         let ((configured, setting), room) = (self.configured, self.route.room());
         let lower = format!("Set {setting} to {room} or less on all members.");
         let seed = |mtu| {

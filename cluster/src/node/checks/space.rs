@@ -14,20 +14,20 @@ const INGRESS: u64 = TERMS * MIB;
 
 /// The bytes of shared memory and of disk space that a node needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SpaceNeeds {
+pub(crate) struct SpaceNeeds {
     /// With less memory, a member cannot have its log and take a snapshot, and a driver cannot have a stream.
-    pub least: u64,
+    pub(crate) least: u64,
     /// The memory in use if a snapshot, catch-ups and all sessions come together.
-    pub peak: u64,
+    pub(crate) peak: u64,
     /// The disk space of the log during a snapshot install, if the settings bound it.
-    pub log: Option<u64>,
+    pub(crate) log: Option<u64>,
     /// The disk space of the output streams if all services publish, and if the settings bound it.
-    pub output: Option<u64>,
+    pub(crate) output: Option<u64>,
 }
 
 impl SpaceNeeds {
     /// Returns the needs of a member, or of a plain driver if the settings name no members.
-    pub fn of(settings: &NodeSettings) -> Self {
+    pub(crate) fn of(settings: &NodeSettings) -> Self {
         let (driver, module) = (&settings.driver, &settings.cluster.context);
         let buffer = |channel: &str| {
             let uri = ChannelUri::parse(channel).ok();

@@ -49,7 +49,7 @@ pub struct AgentTimes {
     /// The duration of the longest one.
     pub longest_ns: i64,
     /// The number of those that have taken over 10 ms.
-    pub long_count: i64,
+    pub(crate) long_count: i64,
     /// The number of those that have returned a fault.
     pub faults: i64,
 }

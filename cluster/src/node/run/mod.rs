@@ -571,6 +571,6 @@ fn fault_handler(
 /// create a new [`NodeBuilder`] with a new service instance. Under a supervisor, it also happens once
 /// if a service fails to load its snapshot. Any node with a driver stops in the same way if the
 /// driver's directory has been removed.
-pub fn needs_restart(reason: &HaltReason) -> bool {
+pub(crate) fn needs_restart(reason: &HaltReason) -> bool {
     [NEEDS_RESTART, NEEDS_CHECK, NEEDS_DIRECTORY].contains(&&*reason.why)
 }

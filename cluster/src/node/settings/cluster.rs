@@ -140,7 +140,7 @@ impl Setting for ModuleChoice {
 impl ClusterSettings {
     /// Returns all contradictions between the cluster settings. The list is empty if there are
     /// none.
-    pub fn contradictions(&self) -> Vec<ConfigError> {
+    pub(crate) fn contradictions(&self) -> Vec<ConfigError> {
         let mut faults = self.context.contradictions();
         if self.components.service != ServiceChoice::None
             && self.components.module == ModuleChoice::Own
@@ -173,7 +173,7 @@ impl ClusterSettings {
     }
 
     /// Returns the settings of the service container.
-    pub fn service_context(&self) -> ServiceContext {
+    pub(crate) fn service_context(&self) -> ServiceContext {
         let context = &self.context;
         ServiceContext {
             service_id: self.components.service_id,

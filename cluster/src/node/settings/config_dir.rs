@@ -8,17 +8,17 @@ use taranis_runtime::io::whole_file::read_text;
 use crate::node::encryption::EncryptionSection;
 
 /// The first component of a path that begins in the directory of its settings file.
-pub const CONFIG_DIR: &str = "$CONFIG_DIR";
+pub(crate) const CONFIG_DIR: &str = "$CONFIG_DIR";
 /// The name of a member's settings file in a directory.
 pub const NODE_FILE: &str = "node.toml";
 /// The name of a backup's settings file in a directory.
-pub const BACKUP_FILE: &str = "backup.toml";
+pub(crate) const BACKUP_FILE: &str = "backup.toml";
 /// The default `node.toml` that the package installs. An unmodified copy is treated as absent.
 pub const PACKAGED_SETTINGS: &str = include_str!("../../../deploy/node.toml");
 
 /// Returns the settings file that `path` stands for. A directory stands for a member's file, unless
 /// it has only a backup's.
-pub fn settings_file(path: &Path) -> PathBuf {
+pub(crate) fn settings_file(path: &Path) -> PathBuf {
     if !path.is_dir() {
         return path.to_owned();
     }
@@ -31,7 +31,7 @@ pub fn settings_file(path: &Path) -> PathBuf {
     }
 }
 
-/// Returns whether a settings file can be read, and its `encryption.key` begins with [`CONFIG_DIR`].
+/// Returns whether a settings file can be read, and its `encryption.key` begins with `CONFIG_DIR`.
 pub fn has_key_in_config_dir(file: &Path) -> bool {
     let (text, mut section) = (read_text(file), EncryptionSection::default());
     if let Ok(mut file) = TomlFile::parse("", &text.unwrap_or_default()) {

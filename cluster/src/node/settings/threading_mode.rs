@@ -34,11 +34,11 @@ pub(super) const DEDICATED_THREADS: usize = 6;
 /// The roles of the agents that may block: the workers for blocking operations in general
 /// (`blocking_ops`), for name lookups (`resolver`), for fsync (`flushes`), for password checks
 /// (`passwords`) and for handshakes (`keys`).
-pub const HELPERS: [&str; 5] = ["chores", "resolver", "flushes", "passwords", "keys"];
+pub(crate) const HELPERS: [&str; 5] = ["chores", "resolver", "flushes", "passwords", "keys"];
 
 impl ThreadingMode {
     /// Returns the name of this mode's thread layout.
-    pub fn layout_name(self) -> &'static str {
+    pub(crate) fn layout_name(self) -> &'static str {
         match self {
             Self::Dedicated => "dedicated",
             Self::SharedNetwork => "shared-network",

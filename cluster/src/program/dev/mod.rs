@@ -46,7 +46,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// seconds, so you can watch a failover.
 #[derive(Debug, Args)]
 #[group(skip)]
-pub struct Dev {
+pub(crate) struct Dev {
     /// Keep the nodes' settings, data and logs in this directory, and continue with those that it
     /// has. By default, they are removed at the end.
     #[arg(long, value_name = "DIR")]
@@ -62,19 +62,19 @@ pub struct Dev {
 
 /// The program whose service the nodes run.
 #[derive(Clone, Copy)]
-pub struct DevProgram<'a> {
+pub(crate) struct DevProgram<'a> {
     /// The word by which it was started.
-    pub started_as: &'a OsStr,
+    pub(crate) started_as: &'a OsStr,
     /// The further arguments of its `node` command.
-    pub node_flags: &'a [&'a str],
+    pub(crate) node_flags: &'a [&'a str],
     /// Returns the commands that use the service, given the word for the program, the first node's driver
     /// directory and the endpoints. It is `None` unless the program is `taranis`.
-    pub examples: Option<fn([&str; 3]) -> String>,
+    pub(crate) examples: Option<fn([&str; 3]) -> String>,
 }
 
 impl Dev {
     /// Runs the cluster until a signal arrives.
-    pub fn run(self, dev: DevProgram<'_>) -> Result<ExitCode, NodeError> {
+    pub(crate) fn run(self, dev: DevProgram<'_>) -> Result<ExitCode, NodeError> {
         // Install the handlers first, so that a signal cannot leave processes or files behind.
         let signals = Signals::take_over().map_err(system(Path::new("signal handlers")))?;
         let is_on_path = !dev.started_as.as_encoded_bytes().contains(&b'/');

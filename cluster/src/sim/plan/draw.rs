@@ -27,15 +27,15 @@ const COMMON: [Kind; 3] = [Kind::Kill, Kind::PowerCut, Kind::Snapshot];
 
 /// What the caller fixes in a drawn plan. The default is nothing.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Constraints {
+pub(crate) struct Constraints {
     /// The number of voters, from 1 to 5.
-    pub voters: Option<usize>,
+    pub(crate) voters: Option<usize>,
     /// The number of bids, at least 10.
-    pub bids: Option<usize>,
+    pub(crate) bids: Option<usize>,
     /// The index of a bid in which one bit is flipped.
-    pub flipped: Option<usize>,
+    pub(crate) flipped: Option<usize>,
     /// A bug that the run's checks should find.
-    pub bug: Option<Bug>,
+    pub(crate) bug: Option<Bug>,
 }
 
 /// How many voters a drawn fault hits.
@@ -50,7 +50,7 @@ enum Spread {
 
 impl Plan {
     /// Returns the plan of a seed.
-    pub fn draw(seed: u64, constraints: &Constraints) -> Self {
+    pub(crate) fn draw(seed: u64, constraints: &Constraints) -> Self {
         let mut rng = Rng::with_seed(seed ^ PLAN);
         let mut plan = Self {
             seed,

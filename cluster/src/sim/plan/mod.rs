@@ -12,7 +12,7 @@ mod text;
 use taranis_runtime::config::{Bytes, Nanos};
 
 pub(super) use self::kind::Kind;
-pub use self::{draw::Constraints, shrink::shrink_plan};
+pub(crate) use self::{draw::Constraints, shrink::shrink_plan};
 use super::{bug::Bug, configs};
 use crate::node::ThreadingMode;
 

@@ -8,7 +8,7 @@ const TRIES: u64 = 2;
 
 /// Returns a plan from which no fault or feature can be dropped without `fails` becoming false.
 #[must_use]
-pub fn shrink_plan(mut plan: Plan, mut fails: impl FnMut(&Plan) -> bool) -> Plan {
+pub(crate) fn shrink_plan(mut plan: Plan, mut fails: impl FnMut(&Plan) -> bool) -> Plan {
     // The candidates are tried in a circle, so that one success does not repeat all earlier tries.
     let (mut next, mut in_vain) = (0, 0);
     loop {

@@ -35,32 +35,32 @@ const LEAK_CHECK_INTERVAL_NS: u64 = 20_000_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
     /// The seed of the run.
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// A hash of every delivered byte and I/O completion, and in an audited run of every counter store.
     /// Equal runs have equal hashes.
-    pub hash: u64,
+    pub(crate) hash: u64,
     /// The number of simulation events.
-    pub events: u64,
+    pub(crate) events: u64,
     /// The duration of the run.
     pub took_ns: u64,
     /// The time from the start until the first leader was elected.
-    pub election_ns: u64,
+    pub(crate) election_ns: u64,
     /// The time from when a leader was first taken down until a new leader answered a bid, or `None`
     /// in a single-member cluster.
-    pub failover_ns: Option<u64>,
+    pub(crate) failover_ns: Option<u64>,
     /// The number of answered bids, which is all of them.
-    pub answered: usize,
+    pub(crate) answered: usize,
     /// The number of times a bid was resent.
-    pub repeats: usize,
+    pub(crate) repeats: usize,
     /// The number of back-pressure events on egress streams by the time the client resumed reading
     /// after its pause. It is 0 if the client never paused.
-    pub held_up: i64,
+    pub(crate) held_up: i64,
     /// The number of leadership terms in which a leader was observed.
-    pub terms: usize,
+    pub(crate) terms: usize,
     /// The final digest of the service's state, on which all members and the client agree.
-    pub digest: u64,
+    pub(crate) digest: u64,
     /// The log position after the last bid, on which all members agree.
-    pub position: i64,
+    pub(crate) position: i64,
 }
 
 pub(super) fn conclude(mut scenario: Scenario<'_>, election_ns: u64) -> Result<Outcome, SimError> {

@@ -74,7 +74,7 @@ pub struct TimerWorkloadState {
     /// The number of completed tasks.
     pub done: i64,
     /// A digest of all timer events and workload messages up to the last completed task.
-    pub digest: i64,
+    pub(crate) digest: i64,
     /// The number of tasks that were started and are neither completed nor cancelled.
     pub left: i64,
 }

@@ -27,11 +27,11 @@ use taranis_runtime::{
 #[error("{file}: {doing} failed: {failure}")]
 pub struct WriteFailed {
     /// The file's name.
-    pub file: &'static str,
+    pub(crate) file: &'static str,
     /// The operation that failed.
-    pub doing: &'static str,
+    pub(crate) doing: &'static str,
     /// The error from the operating system.
-    pub failure: IoFailure,
+    pub(crate) failure: IoFailure,
 }
 
 /// Rewrites and syncs a file that was read at startup. After a failed fsync, the kernel treats the

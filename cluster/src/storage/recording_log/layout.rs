@@ -11,9 +11,9 @@ pub const FILE_NAME: &str = "recording.log";
 /// The alignment of entries in the file, in bytes.
 pub const ALIGNMENT: usize = 64;
 /// The maximum length of an archive endpoint, in bytes.
-pub const ENDPOINT_LENGTH_MAX: usize = ENTRY_LENGTH_MAX - FIXED_LENGTH - 4;
+pub(crate) const ENDPOINT_LENGTH_MAX: usize = ENTRY_LENGTH_MAX - FIXED_LENGTH - 4;
 /// The `serviceId` of `TERM` entries and of the consensus module's snapshots.
-pub const NO_SERVICE: i32 = -1;
+pub(crate) const NO_SERVICE: i32 = -1;
 
 const ENTRY_LENGTH_MAX: usize = 4096;
 const FIXED_LENGTH: usize = 48;
@@ -51,7 +51,7 @@ pub struct Entry {
     pub log_position: i64,
     /// The entry's timestamp, in the cluster's time unit.
     pub timestamp: i64,
-    /// The id of the service that a snapshot belongs to, or [`NO_SERVICE`].
+    /// The id of the service that a snapshot belongs to, or `NO_SERVICE`.
     pub service_id: i32,
     /// The type of the entry.
     pub kind: Kind,
@@ -381,7 +381,7 @@ impl Entry {
 
     /// Returns whether this is a valid `TERM` entry.
     #[must_use]
-    pub fn is_valid_term(&self) -> bool {
+    pub(crate) fn is_valid_term(&self) -> bool {
         self.is_valid && self.kind == Kind::Term
     }
 

@@ -40,7 +40,7 @@ use layout::{BadRecordingLog, Content, Entry, FILE_NAME, Kind, NO_SERVICE};
 /// The error returned when a recording log cannot be opened.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum RecordingLogError {
+pub(crate) enum RecordingLogError {
     /// An I/O operation failed.
     #[error("{}: {error}", path.display())]
     Io {
@@ -61,11 +61,11 @@ pub enum RecordingLogError {
 
 /// A snapshot that is listed in the recording log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SnapshotEntry {
+pub(crate) struct SnapshotEntry {
     /// The term in which the snapshot was taken.
-    pub leadership_term_id: i64,
+    pub(crate) leadership_term_id: i64,
     /// The log position at which the snapshot was taken.
-    pub log_position: i64,
+    pub(crate) log_position: i64,
 }
 
 /// The log's recording id and the cluster time, which are stored in each new `TERM` entry.
@@ -114,7 +114,7 @@ impl RecordingLog {
     ///
     /// # Errors
     /// Returns [`RecordingLogError`] if an I/O operation fails or the file is corrupt.
-    pub fn open(
+    pub(crate) fn open(
         disk: &mut dyn Disk,
         directory: &Path,
         durability: Durability,
@@ -174,17 +174,17 @@ impl RecordingLog {
     }
 
     /// Returns the term history that is on disk.
-    pub fn term_history(&self) -> &TermHistory {
+    pub(crate) fn term_history(&self) -> &TermHistory {
         &self.term_history
     }
 
     /// Returns the log's recording id, or `None` if there is no valid `TERM` entry.
-    pub fn recording_id(&self) -> Option<i64> {
+    pub(crate) fn recording_id(&self) -> Option<i64> {
         Some(self.content.valid_terms().next()?.recording_id)
     }
 
     /// Returns the newest valid snapshot of the consensus module.
-    pub fn snapshot(&self) -> Option<SnapshotEntry> {
+    pub(crate) fn snapshot(&self) -> Option<SnapshotEntry> {
         let (leadership_term_id, log_position) =
             offline_edits::latest(&self.content.entries, Entry::is_valid_snapshot)?;
         Some(SnapshotEntry {

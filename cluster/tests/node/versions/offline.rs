@@ -11,7 +11,7 @@ use std::{
 use serde_json::Value;
 use taranis_cluster::{
     demo::auction::{Auction, bid::Answer},
-    replay::{Comparison, EventKind, Output, RecordedLog, Replay, ReplayError, compare},
+    replay::{Comparison, EventKind, Output, RecordedLog, Replay, ReplayError},
     service::{ClusteredService as _, ContainerError},
     testing::ServiceTest,
 };
@@ -94,7 +94,9 @@ pub(super) fn check_totals(nodes: &Nodes, total: i64) {
     assert_eq!(replay.service().total.cast_signed(), total);
 
     let old_part = log.clone().until_position(activation.unwrap() - 1);
-    let versus_old = |log, build| compare(log, Adder::of(Build::Old), Adder::of(build));
+    let versus_old = |log, build| {
+        Comparison::of(log, Adder::of(Build::Old), Adder::of(build)).map(|it| it.difference)
+    };
     assert_eq!(versus_old(&old_part, Build::Versioned).unwrap(), None);
     let check = |log| Comparison::of(log, Adder::of(Build::Old), Adder::of(Build::Versioned));
     let whole = check(&old_part).unwrap();

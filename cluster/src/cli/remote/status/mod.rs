@@ -284,7 +284,7 @@ impl ClusterStatus {
 
     /// Like [`Self::to_text`], but leaves out the scrubs, the versions and then the snapshots, if
     /// the table would otherwise be wider than `width` characters.
-    pub fn to_text_within(&self, width: usize) -> String {
+    pub(crate) fn to_text_within(&self, width: usize) -> String {
         let mut text = if self.members.iter().any(|it| it.integrity.is_some()) {
             self.text_of(&TEXT_HEADS)
         } else {

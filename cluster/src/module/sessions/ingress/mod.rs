@@ -16,7 +16,7 @@ const SHARE: usize = 64;
 ///
 /// Images are polled round-robin for whole messages, starting with a different image each time.
 #[derive(Debug)]
-pub struct Ingress {
+pub(crate) struct Ingress {
     subscription: Subscription,
     /// One for each [`Ipc`].
     beside: [SecondSubscription; 2],
@@ -52,7 +52,7 @@ impl SecondSubscription {
 
 impl Ingress {
     /// Wraps an ingress subscription. Create a new `Ingress` for every leadership term.
-    pub fn new(mut subscription: Subscription) -> Self {
+    pub(crate) fn new(mut subscription: Subscription) -> Self {
         subscription.track_images();
         Self {
             images: ImageSet::new(&subscription),
@@ -62,7 +62,7 @@ impl Ingress {
     }
 
     /// Returns the main subscription, for example to read its addresses.
-    pub fn subscription(&self) -> &Subscription {
+    pub(crate) fn subscription(&self) -> &Subscription {
         &self.subscription
     }
 

@@ -45,7 +45,7 @@ pub(in crate::node) fn follows_data_path_core(role: &str) -> bool {
 ///
 /// # Errors
 /// [`NodeError::Settings`] if the settings for cores contradict each other or the cores.
-pub fn thread_layout(settings: &NodeSettings, cores: &[Core]) -> Result<Layout, NodeError> {
+pub(crate) fn thread_layout(settings: &NodeSettings, cores: &[Core]) -> Result<Layout, NodeError> {
     let threading = settings.process.resolve(cores, cores);
     threading.map_err(NodeError::Settings)?.layout(cores)
 }

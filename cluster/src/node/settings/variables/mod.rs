@@ -41,11 +41,11 @@ pub(super) fn by_any_name(
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnusedVariable {
     /// The variable's name.
-    pub name: String,
+    pub(crate) name: String,
     /// Whether it is a known Aeron variable that can be ignored safely.
-    pub is_needless: bool,
+    pub(crate) is_needless: bool,
     /// The most similar known variable, in case the name is misspelled.
-    pub nearest: Option<&'static str>,
+    pub(crate) nearest: Option<&'static str>,
 }
 
 impl fmt::Display for UnusedVariable {
