@@ -92,8 +92,7 @@ impl NodeBuilder {
     }
 
     /// Starts the node's threads. Without a [`Supervisor`](super::Supervisor), the caller must
-    /// start the node again if [`needs_restart`](super::needs_restart) returns true for the reason
-    /// why it stopped.
+    /// start the node again in the cases that [`Supervisor::run`](super::Supervisor::run) lists.
     ///
     /// [`Process`] has no fields for `process.data_path_core` and `process.cpuset_offsets`. They come
     /// from the settings with which the components were added.
@@ -128,9 +127,8 @@ impl NodeBuilder {
     /// has no effect.
     ///
     /// ```no_run
-    /// use taranis_cluster::node::{NodeSettings, NodeBuilder};
-    /// use taranis_runtime::{config::system_environment, invoker::CycleStatus};
-    ///
+    /// # use taranis_cluster::node::{NodeSettings, NodeBuilder};
+    /// # use taranis_runtime::{config::system_environment, invoker::CycleStatus};
     /// # fn my_own_work() -> usize { 0 }
     /// let settings = NodeSettings::load(&["node.toml".into()], system_environment, &[])?;
     /// let mut builder = NodeBuilder::new()?;

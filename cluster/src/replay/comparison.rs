@@ -5,7 +5,10 @@ use std::fmt;
 use super::{Event, EventKind, Output, RecordedLog, Replay, ReplayError};
 use crate::{
     replay::text::describe,
-    service::{ClusteredService, typed::SMALL_STATE},
+    service::{
+        ClusteredService,
+        typed::{SMALL_STATE, types_of},
+    },
 };
 
 /// The first event after which two builds are found to differ. The arrays have the old build's value first.
@@ -127,7 +130,7 @@ impl States {
         position: i64,
     ) -> ([Option<u64>; 2], Option<bool>) {
         let (version, old, new) = (old.container.version(), &old.service, &new.service);
-        let digests = match old.__typed(version).zip(new.__typed(version)) {
+        let digests = match types_of(old, version).zip(types_of(new, version)) {
             Some((old, new)) => {
                 let hashes = [old, new].map(|it| it.hash(usize::MAX)?.ok());
                 self.length = hashes[0].map_or(self.length, |it| it.length);
@@ -140,23 +143,6 @@ impl States {
         (self.agreed, self.skipped) = (both.map(|_| position), 0);
         (digests, both.map(|(one, other)| one == other))
     }
-}
-
-/// Returns only the difference that [`Comparison::of`] finds. `None` means that the new build can
-/// replay this log. It logs a warning if no state was compared.
-///
-/// # Errors
-/// Fails like [`Comparison::of`].
-pub fn compare(
-    log: &RecordedLog,
-    old: impl ClusteredService,
-    new: impl ClusteredService,
-) -> Result<Option<Difference>, ReplayError> {
-    let comparison = Comparison::of(log, old, new)?;
-    if comparison.difference.is_none() && !comparison.has_compared_state {
-        tracing::warn!("{comparison}");
-    }
-    Ok(comparison.difference)
 }
 
 impl fmt::Display for Comparison {

@@ -10,7 +10,7 @@ pub mod application;
 pub mod bid;
 mod query;
 mod remembered;
-pub mod rounds;
+pub(crate) mod rounds;
 mod snapshot;
 
 use bid::{Answer, Bid, digest};
@@ -90,7 +90,7 @@ impl Auction {
 }
 
 impl ClusteredService for Auction {
-    fn __is_example(&self) -> bool {
+    fn is_built_in(&self) -> bool {
         true
     }
 

@@ -91,7 +91,6 @@ pub struct Running {
     /// The cores that unpinned threads avoid.
     reserved: Vec<Core>,
     make_scheduler: Option<SchedulerFactory>,
-    wakers: Wakers,
     blocking_ops: BlockingOpCounter,
     driver_directory: Option<(PathBuf, bool)>,
     driver_files: Option<DriverFiles>,
@@ -193,7 +192,6 @@ impl Running {
             data_path: threading.data_path,
             reserved,
             make_scheduler: builder.make_scheduler,
-            wakers,
             blocking_ops: builder.blocking_ops,
             driver_directory: builder.driver_directory,
             driver_files,
@@ -267,12 +265,6 @@ impl Running {
     /// Returns the name of the I/O backend: `io_uring` or `plain`.
     pub fn backend(&self) -> &'static str {
         self.backends.kind()
-    }
-
-    /// Returns the wakers of the node's threads. Application threads that offer messages can use
-    /// them to wake the node's driver.
-    pub fn wakers(&self) -> &Wakers {
-        &self.wakers
     }
 
     /// Returns the error or request that stops the node, or `None` while the node runs normally.
@@ -579,6 +571,6 @@ fn fault_handler(
 /// create a new [`NodeBuilder`] with a new service instance. Under a supervisor, it also happens once
 /// if a service fails to load its snapshot. Any node with a driver stops in the same way if the
 /// driver's directory has been removed.
-pub fn needs_restart(reason: &HaltReason) -> bool {
+pub(crate) fn needs_restart(reason: &HaltReason) -> bool {
     [NEEDS_RESTART, NEEDS_CHECK, NEEDS_DIRECTORY].contains(&&*reason.why)
 }
