@@ -43,8 +43,8 @@ pub(super) fn encode_into<'b>(value: &impl Data, buffer: &'b mut Vec<u8>) -> &'b
 /// they hold 65,536 more elements than bytes, or if one of the type's conversions panics.
 #[inline]
 pub fn decode<T: Data>(bytes: &[u8]) -> Result<T, CodecError> {
-    let what = format_args!("a `{}`", type_name::<T>());
-    decode_all(Reader::of_message(bytes), what)
+    let name = type_name::<T>();
+    decode_all(Reader::of_message(bytes), format_args!("a `{name}`"))
 }
 
 /// Decodes a value of any depth that fits into the stack.
