@@ -23,6 +23,7 @@ mod recording;
 mod replaying;
 mod responses;
 mod resuming;
+mod returning_files;
 mod saves;
 mod scrubs;
 mod sessions;
