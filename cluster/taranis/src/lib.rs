@@ -34,17 +34,8 @@
 //! Start with `typed::Client`. It waits for each response, so use a `typed::Gateway` when one request
 //! at a time is too slow, or when your thread must not block.
 //!
-//! | You want to | Client | Blocks |
-//! |---|---|---|
-//! | Send one request or query at a time | `typed::Client` | Yes |
-//! | Keep many requests in flight, and send queries beside them | `typed::Gateway` | No |
-//! | Read the events that the service publishes, and resume from a cursor | `typed::Consumer` | Unless it is polled |
-//!
-//! A request from a `typed::Client` or from a `typed::Gateway` is applied exactly once, even if
-//! the leader fails.
-//!
-//! If the service has its own encoding, or is written in Java, use a client that takes bytes. The guide
-//! `docs/clients.md` in the repository shows which.
+//! The guide `docs/clients.md` in the repository has a table of all clients, including those that
+//! take bytes, for a service that has its own encoding or is written in Java.
 //!
 //! # Features and modules
 //!
