@@ -56,30 +56,19 @@ impl Halt {
     }
 }
 
-/// Connects a [`Halt`] to the wakers and the heartbeat thread of a node.
-pub trait HaltSetup {
-    /// Creates an unset flag for threads that wake each other through `wakers`. If several flags
-    /// share the same `wakers`, the threads of all of them wake each other.
-    fn with_wakers(wakers: &Wakers) -> Self;
-
-    /// Sets the heartbeat thread that updates heartbeats while one of this flag's threads is
-    /// stalled.
-    #[must_use]
-    fn with_heartbeats(self, heartbeats: &Heartbeats) -> Self;
+/// Creates an unset flag for threads that wake each other through `wakers`. If several flags
+/// share the same `wakers`, the threads of all of them wake each other.
+pub fn halt_with_wakers(wakers: &Wakers) -> Halt {
+    Halt {
+        wakers: wakers.clone(),
+        ..Halt::default()
+    }
 }
 
-impl HaltSetup for Halt {
-    fn with_wakers(wakers: &Wakers) -> Self {
-        Self {
-            wakers: wakers.clone(),
-            ..Self::default()
-        }
-    }
-
-    fn with_heartbeats(self, heartbeats: &Heartbeats) -> Self {
-        let heartbeats = heartbeats.clone();
-        Self { heartbeats, ..self }
-    }
+/// Sets the heartbeat thread that updates heartbeats while one of the flag's threads is stalled.
+pub fn with_heartbeats(halt: Halt, heartbeats: &Heartbeats) -> Halt {
+    let heartbeats = heartbeats.clone();
+    Halt { heartbeats, ..halt }
 }
 
 /// The kind of a stop request, for those that change how a node shuts down.

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     clock::Now,
-    halt::{Cause, Halt, HaltSetup as _, request_with_cause},
+    halt::{Cause, Halt, halt_with_wakers, request_with_cause},
     io::{IoFailure, Outcome, Ticket, TicketBits as _, blocking::LOOK_AGAIN_NS},
     mem::Region,
     wakers::Wakers,
@@ -191,7 +191,7 @@ impl WorldState {
         self.processes.push(Process {
             name: name.to_owned(),
             host,
-            halt: Halt::with_wakers(&wakers),
+            halt: halt_with_wakers(&wakers),
             is_alive: true,
             steps_left: None,
             stalled_until_ns: 0,

@@ -50,10 +50,10 @@ pub use self::{
 /// The set of wakers of a node's threads. Clones share the same set.
 ///
 /// ```
-/// use taranis_runtime::{wakers::{Wakers, Listener}, halt::{Halt, HaltSetup as _}};
+/// use taranis_runtime::{wakers::{Wakers, Listener}, halt::halt_with_wakers};
 ///
 /// let wakers = Wakers::new();
-/// let halt = Halt::with_wakers(&wakers);
+/// let halt = halt_with_wakers(&wakers);
 /// let (mine, yours) = (wakers.register(Listener::Worker).unwrap(), wakers.register(Listener::Worker).unwrap());
 /// yours.announce();
 /// mine.wake_others();

@@ -15,7 +15,7 @@ use crossbeam_channel::{Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::{Cycle, CycleIo as _, Rng},
-    halt::{Halt, HaltSetup as _},
+    halt::halt_with_wakers,
     invoker::{CycleStatus, Invoker},
     io::{BlockingOp, Completions as _, Interest, Outcome, SocketOptions, UdpOps as _},
     mem::{RegionMapper, Word64},
@@ -99,7 +99,7 @@ impl EventLoop {
             bound,
         });
         let on_fault = Box::new(|agent: &str, fault: &_| panic!("{agent}: {fault}"));
-        let (rng, halt) = (Rng::with_seed(1), Halt::with_wakers(wakers));
+        let (rng, halt) = (Rng::with_seed(1), halt_with_wakers(wakers));
         let mut invoker = Invoker::new(vec![agent], make(None), rng, halt, on_fault);
         // The descriptor is older than the sockets in one case, and younger in the others.
         if sockets == 1 {

@@ -7,7 +7,7 @@ use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     clock::Now,
     cycle::{Cycle, CycleIo as _, Rng},
-    halt::{Halt, HaltSetup as _},
+    halt::{Halt, halt_with_wakers},
     idle::IdleStrategy,
     invoker::{CycleStatus, Invoker},
     io::{
@@ -87,7 +87,7 @@ fn play(mut invoker: Invoker) -> PlayerStats {
 /// Two threads take turns waiting for each other. No wake-up may be lost or cost more system calls
 /// than necessary.
 pub(crate) fn a_thread_that_worked_wakes_a_parked_thread(make: Make) {
-    let (ball, halt) = (Word32::alone(0), Halt::with_wakers(&Wakers::new()));
+    let (ball, halt) = (Word32::alone(0), halt_with_wakers(&Wakers::new()));
     let players = [0, 1].map(|side| {
         let player = Box::new(Player {
             side,
@@ -115,7 +115,7 @@ pub(crate) fn a_client_in_another_process_wakes_a_parked_thread(make: Make) {
         side: 0,
         ball: ball.clone(),
     });
-    let invoker = invoker(make, player, &Halt::with_wakers(&wakers));
+    let invoker = invoker(make, player, &halt_with_wakers(&wakers));
     let node = std::thread::Builder::new();
     let node = node.spawn(move || play(invoker)).unwrap();
     let client = RemoteWaker::find(&RegionMapper::of_files(), directory.path(), 7).unwrap();
@@ -160,7 +160,7 @@ pub(crate) fn an_append_that_appears_late_is_found_before_the_park(make: Make) {
     let agent = Box::new(LateWork {
         polls: polls.clone(),
     });
-    let mut invoker = invoker(make, agent, &Halt::with_wakers(&wakers));
+    let mut invoker = invoker(make, agent, &halt_with_wakers(&wakers));
     invoker.cycle().unwrap();
     let mut is_found = || {
         polls.store_release(1);
@@ -230,7 +230,7 @@ pub(crate) fn a_lonely_datagram_costs_few_calls(make: Make) {
     let (report, bound) = unbounded();
     let player = |serves| {
         // Use two separate nodes, so that neither thread wakes the other.
-        let halt = Halt::with_wakers(&Wakers::new());
+        let halt = halt_with_wakers(&Wakers::new());
         let echo = Box::new(Echo {
             socket: None,
             serves,
@@ -279,7 +279,7 @@ impl Agent for Idler {
 }
 
 fn start_idlers(make: Make, for_ns: i64) -> (Runners, Receiver<usize>) {
-    let halt = Halt::with_wakers(&Wakers::new());
+    let halt = halt_with_wakers(&Wakers::new());
     let mut runners = Runners::new(halt.clone());
     let (report, turns) = unbounded();
     for name in ["one", "two"] {

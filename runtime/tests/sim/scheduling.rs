@@ -4,7 +4,7 @@
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::{Cycle, CycleIo as _, Rng},
-    halt::{Halt, HaltSetup as _},
+    halt::halt_with_wakers,
     invoker::{CycleStatus, Invoker},
     io::{BackendChoice, Backends, Completions as _},
     mem::{RegionMapper, Word64},
@@ -80,7 +80,7 @@ fn invoker(consumers: &[&Consumer], scheduler: impl Scheduler + 'static) -> Invo
         agents.collect(),
         backends.maker(RegionMapper::of_files(), None).unwrap(),
         Rng::new(),
-        Halt::with_wakers(&Wakers::new()),
+        halt_with_wakers(&Wakers::new()),
         Box::new(|_, fault| assert_eq!(fault.to_string(), "a planned error")),
     )
     .with_scheduler(Box::new(scheduler));

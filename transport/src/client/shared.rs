@@ -4,7 +4,7 @@ use std::{mem, sync::Arc};
 
 use taranis_runtime::{
     config::system_environment,
-    halt::{Halt, HaltSetup as _},
+    halt::{Halt, halt_with_wakers},
     idle::{Backoff, IdleStrategy},
     invoker::Invoker,
     io::plain::PlainBackend,
@@ -75,7 +75,7 @@ impl SharedClient {
     ) -> Result<Self, ClientError> {
         let names = RegionMapper::of_files();
         let (aeron, conductor) = connect(context, handlers, &names)?;
-        let halt = Halt::with_wakers(&wakers(&conductor));
+        let halt = halt_with_wakers(&wakers(&conductor));
         let invoker = Invoker::new(
             vec![Box::new(conductor)],
             Box::new(move || Box::new(PlainBackend::new(names, None))),

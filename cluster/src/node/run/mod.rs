@@ -15,7 +15,7 @@ use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, FaultClass},
     clock::Now,
     cycle::Rng,
-    halt::{Cause, Halt, HaltReason, HaltSetup as _, cause_of, has_cause},
+    halt::{Cause, Halt, HaltReason, cause_of, halt_with_wakers, has_cause, with_heartbeats},
     heartbeat::Heartbeats,
     invoker::{BackendMaker, FaultHandler, Invoker},
     io::{Asking, Backends, BlockingOpCounter},
@@ -240,7 +240,7 @@ pub fn off_pinned_cores(running: &Running, watch: impl FnOnce()) {
 
 impl Layer {
     fn new(wakers: &Wakers, heartbeats: &Heartbeats, reserved: &[Core]) -> Self {
-        let halt = Halt::with_wakers(wakers).with_heartbeats(heartbeats);
+        let halt = with_heartbeats(halt_with_wakers(wakers), heartbeats);
         let mut runners = Runners::new(halt.clone());
         runners.reserve_cores(reserved);
         Self { halt, runners }

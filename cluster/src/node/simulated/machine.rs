@@ -5,7 +5,7 @@ use std::{convert::identity, path::Path};
 
 use taranis_runtime::{
     agent::Agent,
-    halt::{Halt, HaltSetup as _},
+    halt::{Halt, with_heartbeats},
     heartbeat::{HeartbeatAgent, Heartbeats},
     invoker::Invoker,
     mem::dir_lock::{Owner, Predecessors},
@@ -217,7 +217,7 @@ fn threads(
         let agents = group.agents.into_iter().map(|(_, agent)| agent).collect();
         let (backend, rng, mut halt) = (place.backend(), place.rng(), place.halt());
         if service == Some(at) {
-            halt = halt.with_heartbeats(heartbeats);
+            halt = with_heartbeats(halt, heartbeats);
         }
         Invoker::new(agents, backend, rng, halt, place.fault_handler())
     });
