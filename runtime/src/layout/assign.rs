@@ -7,13 +7,6 @@ use std::collections::BTreeSet;
 use super::{Layout, ThreadSpec};
 use crate::pin::Core;
 
-/// The assignment of all agents to threads.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Assignment {
-    /// The threads that have at least one agent, in the layout's order.
-    pub threads: Vec<Placement>,
-}
-
 /// One thread with the agents on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
@@ -125,69 +118,63 @@ impl Layout {
     }
 }
 
-/// Fits a [`Layout`] to a component's roles and the machine's cores.
-pub trait Assign {
-    /// Assigns a component's roles to this layout's threads, and checks the layout against the
-    /// machine's cores.
-    ///
-    /// # Errors
-    /// Returns all mismatches together.
-    fn assign(&self, roles: &[&str], cores: &[Core]) -> Result<Assignment, Vec<LayoutError>>;
-
-    /// Returns an error for each thread whose core is not in `cores`. This check does not need the
-    /// agents to exist yet.
-    fn check_cores(&self, cores: &[Core]) -> Vec<LayoutError>;
+/// Assigns a component's roles to a layout's threads, and checks the layout against the machine's
+/// cores. Returns the threads that have at least one agent, in the layout's order.
+///
+/// # Errors
+/// Returns all mismatches together.
+pub fn assign(
+    layout: &Layout,
+    roles: &[&str],
+    cores: &[Core],
+) -> Result<Vec<Placement>, Vec<LayoutError>> {
+    let mut errors = layout.check_entries(roles);
+    errors.extend(check_cores(&layout.threads, cores));
+    let homes: Vec<_> = roles.iter().map(|role| layout.home_of(role)).collect();
+    for (role, home) in roles.iter().zip(&homes) {
+        if home.is_none() {
+            let taken = layout
+                .entries()
+                .map(|(_, entry)| entry.to_owned())
+                .collect();
+            errors.push(LayoutError::RoleWithoutThread {
+                role: (*role).to_owned(),
+                taken,
+            });
+        }
+    }
+    if !errors.is_empty() {
+        return Err(errors);
+    }
+    let placed = layout.threads.iter().enumerate().map(|(at, spec)| {
+        let mut agents: Vec<_> = (0..roles.len())
+            .filter(|agent| homes[*agent].is_some_and(|home| home.0 == at))
+            .collect();
+        agents.sort_by_key(|agent| (homes[*agent], *agent));
+        Placement {
+            spec: spec.clone(),
+            agents,
+        }
+    });
+    Ok(placed.filter(|it| !it.agents.is_empty()).collect())
 }
 
-impl Assign for Layout {
-    fn assign(&self, roles: &[&str], cores: &[Core]) -> Result<Assignment, Vec<LayoutError>> {
-        let mut errors = self.check_entries(roles);
-        errors.extend(self.check_cores(cores));
-        let homes: Vec<_> = roles.iter().map(|role| self.home_of(role)).collect();
-        for (role, home) in roles.iter().zip(&homes) {
-            if home.is_none() {
-                let taken = self.entries().map(|(_, entry)| entry.to_owned()).collect();
-                errors.push(LayoutError::RoleWithoutThread {
-                    role: (*role).to_owned(),
-                    taken,
-                });
-            }
+/// Returns an error for each thread whose core is not in `cores`. This check does not need the
+/// agents to exist yet.
+pub fn check_cores(threads: &[ThreadSpec], cores: &[Core]) -> Vec<LayoutError> {
+    let mut errors = Vec::new();
+    for spec in threads {
+        if let Some(core) = spec.core
+            && !cores.contains(&core)
+        {
+            errors.push(LayoutError::CoreNotAllowed {
+                thread: spec.name.clone(),
+                core: core.0,
+                allowed: cores.iter().map(|core| core.0).collect(),
+            });
         }
-        if !errors.is_empty() {
-            return Err(errors);
-        }
-        let placed = self.threads.iter().enumerate().map(|(at, spec)| {
-            let mut agents: Vec<_> = (0..roles.len())
-                .filter(|agent| homes[*agent].is_some_and(|home| home.0 == at))
-                .collect();
-            agents.sort_by_key(|agent| (homes[*agent], *agent));
-            Placement {
-                spec: spec.clone(),
-                agents,
-            }
-        });
-        Ok(Assignment {
-            threads: placed
-                .filter(|placement| !placement.agents.is_empty())
-                .collect(),
-        })
     }
-
-    fn check_cores(&self, cores: &[Core]) -> Vec<LayoutError> {
-        let mut errors = Vec::new();
-        for spec in &self.threads {
-            if let Some(core) = spec.core
-                && !cores.contains(&core)
-            {
-                errors.push(LayoutError::CoreNotAllowed {
-                    thread: spec.name.clone(),
-                    core: core.0,
-                    allowed: cores.iter().map(|core| core.0).collect(),
-                });
-            }
-        }
-        errors
-    }
+    errors
 }
 
 /// The roles that a layout may list even if the component lacks them. For example, a standalone
@@ -239,7 +226,7 @@ mod tests {
     const TWO_CORES: [Core; 2] = [Core(0), Core(1)];
 
     fn by_thread(layout: &Layout, roles: &[&str]) -> Vec<(String, Vec<String>)> {
-        let assignment = layout.assign(roles, &TWO_CORES).unwrap();
+        let assignment = assign(layout, roles, &TWO_CORES).unwrap();
         let names = |placement: &Placement| {
             placement
                 .agents
@@ -248,7 +235,6 @@ mod tests {
                 .collect()
         };
         assignment
-            .threads
             .iter()
             .map(|placement| (placement.spec.name.clone(), names(placement)))
             .collect()
@@ -296,7 +282,7 @@ mod tests {
         let node = layout.threads.iter_mut().find(|spec| spec.name == "node");
         node.unwrap().roles = vec!["sender".to_owned(), "sendr".to_owned()];
         layout.threads[0].core = Some(Core(7));
-        let errors = layout.assign(&NODE, &TWO_CORES).unwrap_err();
+        let errors = assign(&layout, &NODE, &TWO_CORES).unwrap_err();
         let texts: Vec<_> = errors.iter().map(ToString::to_string).collect();
         assert!(
             texts[0].contains("`sender` is listed on thread `driver` and on thread `node`"),

@@ -2,7 +2,7 @@
 //! strategy.
 //!
 //! A layout is plain data. It identifies an agent by its *role* (`conductor`, `sender`, …). A
-//! [`Layout`] names the threads and lists the roles of each in execution order. [`Assign::assign`]
+//! [`Layout`] names the threads and lists the roles of each in execution order. [`assign()`]
 //! checks it against a component's roles and the machine's cores, and reports any mismatch. Three
 //! layouts are named after Aeron's threading modes (spec 01 §13.1). The fourth mode, INVOKER, needs
 //! no layout, because the caller runs the agents with an [`Invoker`](crate::invoker::Invoker).
@@ -10,7 +10,7 @@
 mod assign;
 mod named;
 
-pub use assign::{Assign, Assignment, LayoutError, Placement};
+pub use assign::{LayoutError, Placement, assign, check_cores};
 
 use crate::{idle::IdleStrategy, pin::Core};
 

@@ -7,7 +7,7 @@ use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     idle::IdleStrategy,
-    layout::{Assign as _, Layout, ThreadSpec},
+    layout::{ThreadSpec, check_cores},
     pin::{self, Core},
     scheduler::Probe,
 };
@@ -100,8 +100,7 @@ impl Placements {
         let Some(pinned) = own_thread(role, thread).filter(|it| it.core.is_some()) else {
             return Ok(());
         };
-        let threads = vec![pinned];
-        let misfits = Layout { threads }.check_cores(pin::allowed_cores());
+        let misfits = check_cores(&[pinned], pin::allowed_cores());
         if !misfits.is_empty() {
             return Err(NodeError::layout(misfits));
         }

@@ -7,7 +7,7 @@ use taranis_runtime::{
     config::{Bytes, ConfigError, Setting},
     idle::IdleStrategy,
     io::BackendChoice,
-    layout::{Assign as _, Layout, Placement, ThreadSpec},
+    layout::{self, Layout, Placement, ThreadSpec},
     pin::{self, Core},
     settings,
 };
@@ -68,7 +68,7 @@ pub(super) fn assign(
         layout.threads.push(own_thread(event_log::ROLE));
     }
     spread_services(&mut layout, &roles);
-    let assignment = layout.assign(&roles, cores).map_err(NodeError::layout)?;
+    let assignment = layout::assign(&layout, &roles, cores).map_err(NodeError::layout)?;
     let mut agents: Vec<_> = agents.into_iter().map(Some).collect();
     let group = |placement: Placement| AgentGroup {
         thread: placement.spec,
@@ -78,7 +78,7 @@ pub(super) fn assign(
             .filter_map(|at| agents[at].take())
             .collect(),
     };
-    Ok(assignment.threads.into_iter().map(group).collect())
+    Ok(assignment.into_iter().map(group).collect())
 }
 
 /// The choice of I/O backend ([`BackendChoice`]) as a setting: `auto`, `io_uring` or `plain`.

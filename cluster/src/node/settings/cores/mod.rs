@@ -7,7 +7,7 @@ mod tests;
 use taranis_runtime::{
     config::{ConfigError, Setting as _},
     idle::IdleStrategy,
-    layout::{Assign as _, Layout, ThreadSpec},
+    layout::{Layout, ThreadSpec, check_cores},
     pin::{self, Core, inherited_cores},
 };
 
@@ -254,7 +254,7 @@ impl Threading {
                  process.threading_mode=DEDICATED, or conductor_core for the shared thread"
             );
         }
-        let misfits = layout.check_cores(cores);
+        let misfits = check_cores(&layout.threads, cores);
         if misfits.is_empty() {
             Ok(())
         } else {

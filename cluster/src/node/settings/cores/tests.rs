@@ -2,7 +2,7 @@
 
 use taranis_runtime::{
     io::BlockingWorker,
-    layout::{Assign as _, Placement},
+    layout::{Placement, assign},
     testing::FreshDir,
 };
 
@@ -266,7 +266,7 @@ fn in_each_layout_of_the_manual_every_agent_that_a_commit_waits_for_spins() {
         };
         let roles = ["receiver", "consensus", "sender", recorder, "service"];
         let layout = thread_layout(&settings, &cores).unwrap();
-        for Placement { spec, .. } in layout.assign(&roles, &cores).unwrap().threads {
+        for Placement { spec, .. } in assign(&layout, &roles, &cores).unwrap() {
             let spins = matches!(spec.idle, IdleStrategy::NoOp | IdleStrategy::BusySpin);
             assert!(spins && spec.core.is_some(), "{spec:?}");
         }
