@@ -284,12 +284,13 @@ impl fmt::Debug for Received {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::io::TicketBits as _;
+    use crate::io::ticket::{AgentId, Lane, Tickets};
 
     #[test]
     fn an_application_gets_each_ticket_once_with_its_result() {
-        let (mut mail, [ready, failed]) =
-            (CompletionQueue::default(), [1, 2].map(Ticket::from_bits));
+        let mut tickets = Tickets::of(AgentId::default(), Lane::Net);
+        let (ready, failed) = (tickets.issue(), tickets.issue());
+        let mut mail = CompletionQueue::default();
         mail.push_completion(ready, Outcome::Done);
         mail.push_completion(failed, Outcome::Failed(IoFailure { errno: libc::EBADF }));
         let taken = mail.take_completions();

@@ -55,6 +55,6 @@ pub use secrets::{OsSecrets, SecretSource};
 pub use setup::whole_file;
 pub use setup::{Disk, MemoryDisk, OsDisk};
 pub use socket::{Interest, IoFailure, Multicast, Socket, SocketOptions, SocketToken};
-pub(crate) use ticket::AgentId;
-pub use ticket::{Full, Ticket, TicketBits};
+pub(crate) use ticket::{AgentId, Lane, Tickets};
+pub use ticket::{Full, Ticket, is_network_ticket, ticket_key};
 pub use uring::RingRefused;

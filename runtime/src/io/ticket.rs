@@ -18,44 +18,20 @@ impl Ticket {
     }
 }
 
-/// The contents of a [`Ticket`], which only Taranis's own agents use.
-pub trait TicketBits {
-    /// Returns whether the operation was queued on the network queue.
-    fn is_network(&self) -> bool;
-
-    /// Packs the ticket into 64 bits, for the user data of a kernel request.
-    fn to_bits(self) -> u64;
-
-    /// Unpacks a ticket that [`Self::to_bits`] packed.
-    fn from_bits(bits: u64) -> Self;
+/// Returns whether the operation was queued on the network queue.
+pub fn is_network_ticket(ticket: Ticket) -> bool {
+    ticket.number & 3 == Lane::Net as u32
 }
 
-impl TicketBits for Ticket {
-    fn is_network(&self) -> bool {
-        self.number & 3 == Lane::Net as u32
-    }
-
-    fn to_bits(self) -> u64 {
-        u64::from(self.agent.slot) << 48
-            | u64::from(self.agent.generation) << 32
-            | u64::from(self.number)
-    }
-
-    fn from_bits(bits: u64) -> Self {
-        let [_, _, _, _, g0, g1, s0, s1] = bits.to_le_bytes();
-        let agent = AgentId {
-            slot: u16::from_le_bytes([s0, s1]),
-            generation: u16::from_le_bytes([g0, g1]),
-        };
-        Self {
-            agent,
-            number: (bits & u64::from(u32::MAX)) as u32,
-        }
-    }
+/// Packs a ticket into 64 bits, as the key of a table.
+pub fn ticket_key(ticket: Ticket) -> i64 {
+    i64::from(ticket.agent.slot) << 48
+        | i64::from(ticket.agent.generation) << 32
+        | i64::from(ticket.number)
 }
 
 /// The id of an agent on a thread, made of its slot and that slot's generation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct AgentId {
     /// The agent's position among the thread's agents.
     pub(crate) slot: u16,
@@ -116,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ticket_round_trips_through_its_bits_and_lanes_differ() {
+    fn the_tickets_of_two_lanes_and_their_keys_differ() {
         let agent = AgentId {
             slot: 513,
             generation: 65_535,
@@ -126,8 +102,7 @@ mod tests {
         net.next = u32::MAX;
         for _ in 0..3 {
             let (sent, done) = (net.issue(), blocking_ops.issue());
-            assert_eq!(Ticket::from_bits(sent.to_bits()), sent);
-            assert_eq!(Ticket::from_bits(done.to_bits()), done);
+            assert_ne!(ticket_key(sent), ticket_key(done));
             assert_ne!(sent, done);
         }
     }

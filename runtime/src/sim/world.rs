@@ -25,7 +25,7 @@ use super::{
 use crate::{
     clock::Now,
     halt::{Cause, Halt, halt_with_wakers, request_with_cause},
-    io::{IoFailure, Outcome, Ticket, TicketBits as _, blocking::LOOK_AGAIN_NS},
+    io::{IoFailure, Outcome, Ticket, blocking::LOOK_AGAIN_NS, ticket_key},
     mem::Region,
     wakers::Wakers,
 };
@@ -517,15 +517,15 @@ impl WorldState {
     }
 
     fn note_completion(&mut self, thread: u32, ticket: Ticket, numbers: &[u64], bytes: &[u8]) {
-        let io = &self.threads[thread];
+        let (io, key) = (&self.threads[thread], ticket_key(ticket).cast_unsigned());
         let line = Line {
             at_ns: self.now_ns,
             process: &self.processes[io.process.0 as usize].name,
             agent: Some((io.number, ticket.agent().slot)),
             event: "complete",
-            detail: format_args!("{:08x} {numbers:?}", ticket.to_bits() & 0xffff_ffff),
+            detail: format_args!("{:08x} {numbers:?}", key & 0xffff_ffff),
         };
-        let numbers: Vec<_> = [ticket.to_bits()].iter().chain(numbers).copied().collect();
+        let numbers: Vec<_> = [key].iter().chain(numbers).copied().collect();
         self.trace.note(&line, &numbers, bytes);
     }
 }

@@ -5,13 +5,18 @@ use std::{net::SocketAddr, os::fd::OwnedFd};
 
 use crate::{
     io::{
-        AgentId, BlockingOp, BlockingOps, Durability, File, FileAccess, FileOps, FileToken, NetOut,
-        Socket, Ticket,
+        AgentId, BlockingOp, BlockingOps, Durability, File, FileAccess, FileOps, FileToken, Lane,
+        NetOut, Socket, Ticket, Tickets,
         files::{FileOp, FileSource},
         net::{NetOp, Payload},
     },
     mem::Span,
 };
+
+/// Returns a ticket for a test that queues nothing.
+pub fn any_ticket() -> Ticket {
+    Tickets::of(AgentId::default(), Lane::Net).issue()
+}
 
 /// A stand-in for a backend, which holds the file and blocking operations that the code under test
 /// queues. The test creates the completions.

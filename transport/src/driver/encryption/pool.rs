@@ -3,7 +3,7 @@
 
 use taranis_runtime::{
     idmap::IdMap,
-    io::{Full, Outcome, Ticket, TicketBits as _},
+    io::{Full, Outcome, Ticket, ticket_key},
     mem::{Span, arena::Arena},
 };
 
@@ -60,13 +60,12 @@ impl Pool {
 
     /// Records a send of sealed datagrams that are `segment` bytes long.
     pub(super) fn on_queued(&mut self, ticket: Ticket, segment: usize) {
-        self.segments
-            .insert(ticket.to_bits().cast_signed(), segment);
+        self.segments.insert(ticket_key(ticket), segment);
     }
 
     /// Takes the overhead out of the byte count of a completed send.
     pub(super) fn on_completed(&mut self, ticket: Ticket, outcome: &mut Outcome) {
-        if let Some(segment) = self.segments.remove(ticket.to_bits().cast_signed())
+        if let Some(segment) = self.segments.remove(ticket_key(ticket))
             && let Outcome::Moved(bytes) = outcome
         {
             *bytes = bytes.saturating_sub(bytes.div_ceil(segment) * OVERHEAD);
@@ -76,11 +75,13 @@ impl Pool {
 
 #[cfg(test)]
 mod tests {
+    use taranis_runtime::testing::held::any_ticket;
+
     use super::*;
 
     #[test]
     fn memory_in_flight_is_not_reused_and_a_partial_send_counts_only_its_frames() {
-        let (mut pool, ticket) = (Pool::new(true), Ticket::from_bits(1));
+        let (mut pool, ticket) = (Pool::new(true), any_ticket());
         let in_flight = pool.write(POOL_BYTES - 64, |_| {}).unwrap();
         pool.on_queued(ticket, 1_432);
         assert!(pool.reserve(64, 1).is_ok() && pool.reserve(64, 2).is_err());

@@ -31,8 +31,8 @@ use taranis_runtime::{
     cycle::Cycle,
     idmap::IdMap,
     io::{
-        Completion, Completions as _, Interest, NetOut, Outcome, Socket, Ticket, TicketBits as _,
-        UdpOps as _, Wake,
+        Completion, Completions as _, Interest, NetOut, Outcome, Socket, Ticket, UdpOps as _, Wake,
+        ticket_key,
     },
     readiness::{wake_when_idle, wake_when_idle_from},
     scheduler::{Depth, Probe},
@@ -595,5 +595,5 @@ const fn streams_of(endpoint: SendEndpointId) -> RangeInclusive<(SendEndpointId,
 /// Converts the ticket that identifies a queued send into its key in `sends_in_flight`. The key is
 /// unique among the in-flight sends.
 fn key(ticket: Ticket) -> i64 {
-    ticket.to_bits().cast_signed()
+    ticket_key(ticket)
 }

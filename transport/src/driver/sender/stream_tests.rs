@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use taranis_runtime::{
     idmap::IdMap,
-    io::{Ticket, TicketBits as _},
+    io::{Ticket, ticket_key},
     mem::{Region, Word64},
     testing::held::{HeldNet, HeldSend},
 };
@@ -145,7 +145,7 @@ impl Fixture {
             epoch_ns: 0,
             net: Outlet::new(&mut self.held_io.net, None),
             flights: &mut |ticket: Ticket, _, flight| {
-                sends_in_flight.insert(ticket.to_bits().cast_signed(), flight);
+                sends_in_flight.insert(ticket_key(ticket), flight);
             },
             system: &self.system,
         };
@@ -216,7 +216,7 @@ fn message(flags: u8, position: i64) -> StatusMessage {
 }
 
 fn key(send: &HeldSend) -> i64 {
-    send.ticket.to_bits().cast_signed()
+    ticket_key(send.ticket)
 }
 
 fn setups(sends: &[HeldSend]) -> Vec<Setup> {

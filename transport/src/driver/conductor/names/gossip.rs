@@ -11,7 +11,7 @@ use taranis_runtime::{
     cycle::{Cycle, CycleIo as _},
     io::{
         BlockingOp, Completions as _, Datagram, Interest, Outcome, Socket, SocketOptions, Ticket,
-        TicketBits as _, UdpOps as _, net::SMALL_SEND_BYTES,
+        UdpOps as _, is_network_ticket, net::SMALL_SEND_BYTES,
     },
 };
 
@@ -383,7 +383,7 @@ impl Gossip {
         let now_ns = context.now_ns();
         let mut problem = None;
         completions.retain(|completion| {
-            if !completion.ticket.is_network() {
+            if !is_network_ticket(completion.ticket) {
                 return true;
             }
             if let Some(links) = &mut self.links {
