@@ -89,17 +89,12 @@ mod tests {
         testing::skip,
     };
 
-    const AGENT: AgentId = AgentId {
-        slot: 0,
-        generation: 0,
-    };
-
     /// Returns the work of a duty cycle with three empty sockets: its ring entries, or with the plain
     /// backend its system calls.
     fn work_of_idle_cycle(choice: BackendChoice, busy_poll: Duration) -> u64 {
         let backends = Backends::choose(choice).unwrap().busy_polling(busy_poll);
         let mut backend = backends.maker(RegionMapper::of_files(), None).unwrap()();
-        let mut queues = IoQueues::of(AGENT, RegionMapper::of_files(), Rng::new());
+        let mut queues = IoQueues::of(AgentId::default(), RegionMapper::of_files(), Rng::new());
         for _ in 0..3 {
             let token = bind((Ipv4Addr::LOCALHOST, 0).into(), &SocketOptions::UNICAST).unwrap();
             queues.net.adopt(token, Interest::Receive).unwrap();
@@ -128,7 +123,7 @@ mod tests {
     #[test]
     #[cfg_attr(miri, ignore = "binds sockets")]
     fn only_receiving_sockets_poll_and_for_whole_microseconds() {
-        let mut queues = IoQueues::of(AGENT, RegionMapper::of_files(), Rng::new());
+        let mut queues = IoQueues::of(AgentId::default(), RegionMapper::of_files(), Rng::new());
         let sockets = [Interest::Receive, Interest::SendOnly].map(|interest| {
             let token = bind((Ipv4Addr::LOCALHOST, 0).into(), &SocketOptions::UNICAST).unwrap();
             let SocketSource::Os(fd) = &token.source else {

@@ -90,10 +90,7 @@ pub enum HeldOp {
 impl HeldQueues {
     /// Creates empty queues.
     pub fn new() -> Self {
-        let agent = AgentId {
-            slot: 0,
-            generation: 0,
-        };
+        let agent = AgentId::default();
         Self {
             files: FileOps::of(agent),
             blocking_ops: BlockingOps::of(agent),
@@ -206,12 +203,8 @@ impl HeldSend {
 impl HeldNet {
     /// Creates an empty queue.
     pub fn new() -> Self {
-        let agent = AgentId {
-            slot: 0,
-            generation: 0,
-        };
         Self {
-            net: NetOut::of(agent),
+            net: NetOut::of(AgentId::default()),
         }
     }
 

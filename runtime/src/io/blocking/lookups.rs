@@ -145,10 +145,9 @@ mod tests {
 
     impl Requester {
         fn new() -> Self {
-            let (slot, generation) = (0, 0);
             Self {
                 queue: LookupQueue::default(),
-                tickets: Tickets::of(AgentId { slot, generation }, Lane::BlockingOps),
+                tickets: Tickets::of(AgentId::default(), Lane::BlockingOps),
             }
         }
 

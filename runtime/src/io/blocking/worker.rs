@@ -324,15 +324,10 @@ mod tests {
         testing::FreshDir,
     };
 
-    const AGENT: AgentId = AgentId {
-        slot: 0,
-        generation: 0,
-    };
-
     /// Sends operations to a worker, and returns the receiver for its replies.
     fn ask<const N: usize>(queues: &Address, blocking_ops: [BlockingOp; N]) -> Receiver<Reply> {
         let (reply, replies) = unbounded();
-        let mut tickets = Tickets::of(AGENT, Lane::BlockingOps);
+        let mut tickets = Tickets::of(AgentId::default(), Lane::BlockingOps);
         for blocking_op in blocking_ops {
             queues
                 .requests
@@ -370,7 +365,7 @@ mod tests {
     fn a_closing_resolver_sends_no_dns_queries() {
         let (mut resolver, counter) = BlockingWorker::new().1.with_resolver();
         let replies = ask(&counter.lookups, [look_up(), look_up()]);
-        let mut queues = IoQueues::of(AGENT, RegionMapper::of_files(), Rng::new());
+        let mut queues = IoQueues::of(AgentId::default(), RegionMapper::of_files(), Rng::new());
         let mut cycle = queues.cycle(Now::read(), None);
         while resolver.close_work(&mut cycle).unwrap() != WorkStatus::Finished {}
         for _ in 0..2 {

@@ -513,10 +513,7 @@ mod tests {
                 is_patient: false,
             };
             let (mut files, mut held) = (Files::new(1, flushes), AgentFiles::default());
-            let mut ops = FileOps::of(crate::io::AgentId {
-                slot: 0,
-                generation: 0,
-            });
+            let mut ops = FileOps::of(crate::io::AgentId::default());
             let file = ops.adopt(token).unwrap();
             let region = Region::heap(300);
             let ticket = ops.read(file, region.span(0, 300).unwrap(), 0).unwrap();
