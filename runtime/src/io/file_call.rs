@@ -10,7 +10,7 @@ use std::{
 
 use super::{
     completions::Outcome,
-    files::{CacheHint, Durability, FileAccess, FileToken, pages_outside},
+    files::{Durability, FileAccess, FileAction, FileToken, pages_outside},
     socket::IoFailure,
 };
 use crate::mem::{Span, region::REGION_ALIGNMENT, space::allocate_range};
@@ -28,27 +28,6 @@ pub(crate) struct OpenFile {
 pub(crate) struct FileCall {
     pub(crate) file: Arc<OpenFile>,
     pub(crate) act: FileAction,
-}
-
-#[derive(Clone, Debug)]
-pub(crate) enum FileAction {
-    Read {
-        span: Span,
-        at: u64,
-    },
-    Write {
-        span: Span,
-        at: u64,
-        durability: Durability,
-    },
-    Sync {
-        /// If set, the file's blocks outside this byte range are deallocated after the sync.
-        keep: Option<Range<u64>>,
-    },
-    Allocate(Range<u64>),
-    Hint(CacheHint),
-    /// Drops this reference to the file, which closes it if it is the last one.
-    Close,
 }
 
 impl OpenFile {
@@ -93,7 +72,10 @@ impl FileCall {
                     || self.file.access == FileAccess::Direct
                     || self.file.is_patient
             }
-            FileAction::Sync { .. } | FileAction::Allocate(_) | FileAction::Hint(_) => true,
+            FileAction::Sync { .. }
+            | FileAction::Allocate(_)
+            | FileAction::WriteBack(_)
+            | FileAction::Evict(_) => true,
         }
     }
 
@@ -126,6 +108,7 @@ impl FileCall {
                 span,
                 at,
                 durability,
+                ..
             } => self
                 .file
                 .check(span, *at)
@@ -138,8 +121,8 @@ impl FileCall {
             FileAction::Allocate(range) => {
                 allocate_range(&self.file.fd, range).map(|()| Outcome::Done)
             }
-            FileAction::Hint(CacheHint::WriteBack(range)) => write_back(fd, range),
-            FileAction::Hint(CacheHint::Evict(range)) => evict(fd, range),
+            FileAction::WriteBack(range) => write_back(fd, range),
+            FileAction::Evict(range) => evict(fd, range),
             FileAction::Close => Ok(Outcome::Done),
         };
         result.unwrap_or_else(|error| Outcome::Failed(IoFailure::from(error)))

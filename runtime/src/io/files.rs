@@ -40,15 +40,20 @@ pub(crate) enum FileOp {
         file: File,
         token: FileToken,
     },
+    /// An action that completes with this ticket.
+    Act(Ticket, File, FileAction),
+    /// An action that has no completion, and delays no other operation.
+    Hint(File, FileAction),
+}
+
+/// What is done to an open file.
+#[derive(Clone, Debug)]
+pub(crate) enum FileAction {
     Read {
-        ticket: Ticket,
-        file: File,
         span: Span,
         at: u64,
     },
     Write {
-        ticket: Ticket,
-        file: File,
         span: Span,
         at: u64,
         durability: Durability,
@@ -56,26 +61,17 @@ pub(crate) enum FileOp {
         may_block: bool,
     },
     Sync {
-        ticket: Ticket,
-        file: File,
         /// If set, the file's blocks outside this byte range are deallocated after the sync.
         keep: Option<Range<u64>>,
     },
     /// Allocates a range, and extends the file to its end.
-    Allocate {
-        ticket: Ticket,
-        file: File,
-        range: Range<u64>,
-    },
-    /// It has no completion, and delays no other operation.
-    Hint {
-        file: File,
-        hint: CacheHint,
-    },
-    Release {
-        ticket: Ticket,
-        file: File,
-    },
+    Allocate(Range<u64>),
+    /// Starts to write a range of cached pages to the disk.
+    WriteBack(Range<u64>),
+    /// Removes a range from the page cache.
+    Evict(Range<u64>),
+    /// Drops this reference to the file, which closes it if it is the last one.
+    Close,
 }
 
 /// An open file that no agent owns yet. `BlockingOp::OpenFile` creates it, and `FileOps::adopt`
@@ -139,13 +135,6 @@ impl fmt::Debug for FileToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "FileToken({:?}, {} bytes)", self.access, self.len)
     }
-}
-
-/// What the kernel is asked to do with a range of a file's cached pages.
-#[derive(Clone, Debug)]
-pub(crate) enum CacheHint {
-    WriteBack(Range<u64>),
-    Evict(Range<u64>),
 }
 
 /// Whether a file uses buffered or direct I/O. Never mix both modes on one file.
@@ -235,14 +224,7 @@ impl FileOps {
     /// # Panics
     /// Panics if `file` has been released. Only this agent's own handles are valid.
     pub fn read(&mut self, file: File, span: Span, at: u64) -> Result<Ticket, Full> {
-        let ticket = self.ticket_for(file)?;
-        self.staged.push(FileOp::Read {
-            ticket,
-            file,
-            span,
-            at,
-        });
-        Ok(ticket)
+        self.stage(file, FileAction::Read { span, at })
     }
 
     /// Queues a write of `span` at offset `at`. The span keeps its memory alive, and its bytes must
@@ -286,16 +268,13 @@ impl FileOps {
         durability: Durability,
         may_block: bool,
     ) -> Result<Ticket, Full> {
-        let ticket = self.ticket_for(file)?;
-        self.staged.push(FileOp::Write {
-            ticket,
-            file,
+        let write = FileAction::Write {
             span,
             at,
             durability,
             may_block,
-        });
-        Ok(ticket)
+        };
+        self.stage(file, write)
     }
 
     /// Queues an `fdatasync`, which makes all previously completed writes durable.
@@ -306,7 +285,7 @@ impl FileOps {
     /// # Panics
     /// As [`Self::read`].
     pub fn sync(&mut self, file: File) -> Result<Ticket, Full> {
-        self.stage_sync(file, None)
+        self.stage(file, FileAction::Sync { keep: None })
     }
 
     /// Syncs a file, and then deallocates the pages that lie entirely outside `keep`. They read as
@@ -319,13 +298,7 @@ impl FileOps {
     /// # Panics
     /// As [`Self::read`].
     pub fn sync_and_trim(&mut self, file: File, keep: Range<u64>) -> Result<Ticket, Full> {
-        self.stage_sync(file, Some(keep))
-    }
-
-    fn stage_sync(&mut self, file: File, keep: Option<Range<u64>>) -> Result<Ticket, Full> {
-        let ticket = self.ticket_for(file)?;
-        self.staged.push(FileOp::Sync { ticket, file, keep });
-        Ok(ticket)
+        self.stage(file, FileAction::Sync { keep: Some(keep) })
     }
 
     /// Queues the allocation of a range that ends at or after the end of the file.
@@ -333,30 +306,24 @@ impl FileOps {
     /// # Errors
     /// As [`Self::read`].
     pub fn allocate(&mut self, file: File, range: Range<u64>) -> Result<Ticket, Full> {
-        let ticket = self.ticket_for(file)?;
-        self.staged.push(FileOp::Allocate {
-            ticket,
-            file,
-            range,
-        });
-        Ok(ticket)
+        self.stage(file, FileAction::Allocate(range))
     }
 
     /// Has the kernel start to write a range to the disk, so that a later sync has less to do. This has
     /// no completion, and makes nothing durable.
     pub fn write_back(&mut self, file: File, range: Range<u64>) {
-        self.hint(file, CacheHint::WriteBack(range));
+        self.hint(file, FileAction::WriteBack(range));
     }
 
     /// Removes a range from the page cache. This has no completion. The file's sync must have succeeded, because
     /// after a failed write-back the cache holds the only good copy.
     pub fn evict(&mut self, file: File, range: Range<u64>) {
-        self.hint(file, CacheHint::Evict(range));
+        self.hint(file, FileAction::Evict(range));
     }
 
-    fn hint(&mut self, file: File, hint: CacheHint) {
+    fn hint(&mut self, file: File, hint: FileAction) {
         self.must_hold(file);
-        self.staged.push(FileOp::Hint { file, hint });
+        self.staged.push(FileOp::Hint(file, hint));
     }
 
     /// Closes a file. The completion arrives once none of the file's operations is in flight.
@@ -367,7 +334,8 @@ impl FileOps {
         self.must_hold(file);
         self.files.give_back(file.slot);
         let ticket = self.tickets.issue();
-        self.staged.push(FileOp::Release { ticket, file });
+        self.staged
+            .push(FileOp::Act(ticket, file, FileAction::Close));
         ticket
     }
 
@@ -380,7 +348,7 @@ impl FileOps {
         self.staged.is_empty()
     }
 
-    fn ticket_for(&mut self, file: File) -> Result<Ticket, Full> {
+    fn stage(&mut self, file: File, act: FileAction) -> Result<Ticket, Full> {
         self.must_hold(file);
         if self.transfers == FILE_OPS_PER_TURN {
             return Err(Full {
@@ -389,7 +357,9 @@ impl FileOps {
             });
         }
         self.transfers += 1;
-        Ok(self.tickets.issue())
+        let ticket = self.tickets.issue();
+        self.staged.push(FileOp::Act(ticket, file, act));
+        Ok(ticket)
     }
 
     fn must_hold(&self, file: File) {

@@ -16,11 +16,8 @@ use std::{
 use crossbeam_channel::{Receiver, Sender, never, unbounded};
 
 use super::{
-    backend::IoWork,
-    blocking::BlockingOpCounter,
-    completions::Outcome,
-    file_call::{FileAction, FileCall},
-    ticket::Ticket,
+    backend::IoWork, blocking::BlockingOpCounter, completions::Outcome, file_call::FileCall,
+    files::FileAction, ticket::Ticket,
 };
 use crate::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},

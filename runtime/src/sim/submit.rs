@@ -18,7 +18,7 @@ use crate::io::{
     AgentId, BlockingOp, Durability, File, FileAccess, FileToken, Interest, IoQueues, Outcome,
     Socket, Ticket,
     completions::Received,
-    files::{FileOp, FileSource},
+    files::{FileAction, FileOp, FileSource},
     net::{NetOp, Payload, Send},
     socket::SocketSource,
     watches::WatchOp,
@@ -299,21 +299,20 @@ impl WorldState {
     }
 
     fn file_op(&mut self, thread: u32, agent: AgentId, op: FileOp) {
+        let (ticket, file, act) = match op {
+            FileOp::Adopt { file, token } => {
+                let files = &mut self.thread(thread).agent(agent).files;
+                return put(files, file.slot, OpenFile::of(file, token));
+            }
+            // The simulated kernel may write any page back at any time, and evicts none.
+            FileOp::Hint(..) => return,
+            FileOp::Act(ticket, file, act) => (ticket, file, act),
+        };
         let disk = &self.settings.disk;
         let (read, sync) = (disk.read, disk.sync);
         let (buffered, direct) = (disk.buffered_write, disk.direct_write);
-        let fails = self.sync_fails(thread, &op);
-        match op {
-            FileOp::Adopt { file, token } => {
-                let files = &mut self.thread(thread).agent(agent).files;
-                put(files, file.slot, OpenFile::of(file, token));
-            }
-            FileOp::Read {
-                ticket,
-                file,
-                span,
-                at,
-            } => {
+        match act {
+            FileAction::Read { span, at } => {
                 let open = self.thread(thread).agent(agent).file(file);
                 let work = refusal(open.access, &span, at).unwrap_or_else(|| Work::Read {
                     file: open.file.clone(),
@@ -322,15 +321,14 @@ impl WorldState {
                 });
                 self.disk_op(thread, file, ticket, work, read);
             }
-            FileOp::Write {
-                ticket,
-                file,
+            FileAction::Write {
                 span,
                 at,
                 durability,
                 ..
             } => {
                 let through = durability == Durability::OnDisk;
+                let fails = through && self.sync_fails(thread);
                 let open = self.thread(thread).agent(agent).file(file);
                 let access = open.access;
                 let work = refusal(access, &span, at).unwrap_or_else(|| {
@@ -349,7 +347,8 @@ impl WorldState {
                 };
                 self.disk_op(thread, file, ticket, work, takes);
             }
-            FileOp::Sync { ticket, file, keep } => {
+            FileAction::Sync { keep } => {
+                let fails = self.sync_fails(thread);
                 let source = &self.thread(thread).agent(agent).file(file).file;
                 let (pages, len) = source.with(|inode| (inode.dirty(), inode.len()));
                 let work = Work::Sync {
@@ -361,20 +360,15 @@ impl WorldState {
                 };
                 self.disk_op(thread, file, ticket, work, sync);
             }
-            FileOp::Allocate {
-                ticket,
-                file,
-                range,
-            } => {
+            FileAction::Allocate(range) => {
                 let work = Work::Allocate {
                     file: self.thread(thread).agent(agent).file(file).file.clone(),
                     len: range.end,
                 };
                 self.disk_op(thread, file, ticket, work, direct);
             }
-            // The simulated kernel may write any page back at any time, and evicts none.
-            FileOp::Hint { .. } => {}
-            FileOp::Release { ticket, file } => {
+            FileAction::WriteBack(_) | FileAction::Evict(_) => unreachable!("a hint has no ticket"),
+            FileAction::Close => {
                 let io = self.thread(thread).agent(agent);
                 let quiet_at = io.file(file).busy_until_ns;
                 io.files[usize::from(file.slot)] = None;
@@ -384,16 +378,11 @@ impl WorldState {
         }
     }
 
-    /// Decides whether an fsync or durable write fails. Returns `false` for other operations.
-    fn sync_fails(&mut self, thread: u32, op: &FileOp) -> bool {
-        let is_sync = match op {
-            FileOp::Write { durability, .. } => *durability == Durability::OnDisk,
-            FileOp::Sync { .. } => true,
-            _ => false,
-        };
+    /// Decides whether an fsync or durable write fails.
+    fn sync_fails(&mut self, thread: u32) -> bool {
         let host = self.process(self.threads[thread].process).host;
         let failing_ppm = self.host(host).tree.faults.failed_syncs_ppm;
-        is_sync && happens(&mut self.random.disk, failing_ppm)
+        happens(&mut self.random.disk, failing_ppm)
     }
 
     /// Schedules a file operation after a random delay, unordered with the file's other operations.

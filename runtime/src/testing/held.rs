@@ -7,7 +7,7 @@ use crate::{
     io::{
         AgentId, BlockingOp, BlockingOps, Durability, File, FileAccess, FileOps, FileToken, Lane,
         NetOut, Socket, Ticket, Tickets,
-        files::{FileOp, FileSource},
+        files::{FileAction, FileOp, FileSource},
         net::{NetOp, Payload},
     },
     mem::Span,
@@ -136,22 +136,19 @@ impl Default for HeldQueues {
 
 impl HeldOp {
     fn of(op: FileOp) -> Option<Self> {
-        Some(match op {
-            FileOp::Adopt { file, .. } => Self::Adopt { file },
-            FileOp::Read {
-                ticket,
-                file,
-                span,
-                at,
-            } => Self::Read {
+        let (ticket, file, act) = match op {
+            FileOp::Adopt { file, .. } => return Some(Self::Adopt { file }),
+            FileOp::Hint(..) => return None,
+            FileOp::Act(ticket, file, act) => (ticket, file, act),
+        };
+        Some(match act {
+            FileAction::Read { span, at } => Self::Read {
                 ticket,
                 file,
                 span,
                 at,
             },
-            FileOp::Write {
-                ticket,
-                file,
+            FileAction::Write {
                 span,
                 at,
                 durability,
@@ -163,10 +160,12 @@ impl HeldOp {
                 at,
                 durability,
             },
-            FileOp::Sync { ticket, file, .. } => Self::Sync { ticket, file },
-            FileOp::Release { ticket, file } => Self::Release { ticket, file },
+            FileAction::Sync { .. } => Self::Sync { ticket, file },
+            FileAction::Close => Self::Release { ticket, file },
             // Only a whole recording session queues these.
-            FileOp::Allocate { .. } | FileOp::Hint { .. } => return None,
+            FileAction::Allocate(_) | FileAction::WriteBack(_) | FileAction::Evict(_) => {
+                return None;
+            }
         })
     }
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use crate::io::{
     backend::IoWork,
     completions::CompletionQueue,
-    file_call::{FileAction, FileCall, OpenFile},
-    files::{File, FileOp, FileOps},
+    file_call::{FileCall, OpenFile},
+    files::{File, FileAction, FileOp, FileOps},
     flushes::FlushLink,
     table::put,
 };
@@ -28,64 +28,31 @@ impl AgentFiles {
         work: &mut IoWork,
     ) {
         for op in files.staged.drain(..) {
-            let (ticket, file, act) = match op {
+            match op {
                 FileOp::Adopt { file, token } => {
                     put(&mut self.open, file.slot, (file, OpenFile::of(token)));
-                    continue;
                 }
-                FileOp::Read {
-                    ticket,
-                    file,
-                    span,
-                    at,
-                } => (ticket, file, FileAction::Read { span, at }),
-                FileOp::Write {
-                    ticket,
-                    file,
-                    span,
-                    at,
-                    durability,
-                    ..
-                } => {
-                    let act = FileAction::Write {
-                        span,
-                        at,
-                        durability,
-                    };
-                    (ticket, file, act)
+                FileOp::Hint(file, act) => flushes.perform_unawaited(self.call_on(file, act)),
+                FileOp::Act(ticket, file, act) => {
+                    let call = self.call_on(file, act);
+                    if let FileAction::Close = call.act {
+                        self.open[usize::from(file.slot)] = None;
+                    }
+                    if let Some(outcome) = flushes.perform(ticket, call, work) {
+                        inbox.push_completion(ticket, outcome);
+                    }
                 }
-                FileOp::Sync { ticket, file, keep } => (ticket, file, FileAction::Sync { keep }),
-                FileOp::Allocate {
-                    ticket,
-                    file,
-                    range,
-                } => (ticket, file, FileAction::Allocate(range)),
-                FileOp::Hint { file, hint } => {
-                    let (file, act) = (self.get(file), FileAction::Hint(hint));
-                    flushes.perform_unawaited(FileCall { file, act });
-                    continue;
-                }
-                FileOp::Release { ticket, file } => (ticket, file, FileAction::Close),
-            };
-            let call = FileCall {
-                file: self.get(file),
-                act,
-            };
-            if let FileAction::Close = call.act {
-                self.open[usize::from(file.slot)] = None;
-            }
-            if let Some(outcome) = flushes.perform(ticket, call, work) {
-                inbox.push_completion(ticket, outcome);
             }
         }
         files.taken();
     }
 
-    fn get(&self, file: File) -> Arc<OpenFile> {
+    fn call_on(&self, file: File, act: FileAction) -> FileCall {
         let open = self.open[usize::from(file.slot)]
             .as_ref()
             .filter(|(handle, _)| *handle == file);
         let (_, open) = open.expect("handles are only issued for adopted files");
-        Arc::clone(open)
+        let file = Arc::clone(open);
+        FileCall { file, act }
     }
 }

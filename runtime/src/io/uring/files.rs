@@ -21,8 +21,8 @@ use crate::{
     io::{
         backend::IoWork,
         completions::Outcome,
-        file_call::{FileAction, FileCall, OpenFile, write_flags},
-        files::{Durability, File, FileAccess, FileOp, FileOps, FileToken},
+        file_call::{FileCall, OpenFile, write_flags},
+        files::{Durability, File, FileAccess, FileAction, FileOp, FileOps, FileToken},
         flushes::FlushLink,
         socket::IoFailure,
         table::put,
@@ -115,62 +115,21 @@ impl Files {
         for op in files.staged.drain(..) {
             match op {
                 FileOp::Adopt { file, token } => self.adopt(file, token, held, ring),
-                FileOp::Read {
-                    ticket,
-                    file,
-                    span,
-                    at,
-                } => {
-                    let transfer = Transfer {
-                        ticket,
-                        file: self.place(file, held),
-                        span,
-                        at,
-                        kind: Kind::Read,
-                    };
-                    self.accept(transfer, ring, work, post);
-                }
-                FileOp::Write {
-                    ticket,
-                    file,
-                    span,
-                    at,
-                    durability,
-                    may_block,
-                } => {
-                    let transfer = Transfer {
-                        ticket,
-                        file: self.place(file, held),
-                        span,
-                        at,
-                        kind: Kind::Write(durability),
-                    };
-                    if may_block {
-                        self.call(ticket, self.as_call(&transfer), work, post);
-                    } else {
-                        self.accept(transfer, ring, work, post);
-                    }
-                }
-                FileOp::Sync { ticket, file, keep } => {
-                    let call = self.call_on(file, held, FileAction::Sync { keep });
-                    self.call(ticket, call, work, post);
-                }
-                FileOp::Allocate {
-                    ticket,
-                    file,
-                    range,
-                } => {
-                    let call = self.call_on(file, held, FileAction::Allocate(range));
-                    self.call(ticket, call, work, post);
-                }
-                FileOp::Hint { file, hint } => {
-                    let call = self.call_on(file, held, FileAction::Hint(hint));
+                FileOp::Hint(file, act) => {
+                    let call = self.call_on(self.place(file, held), act);
                     self.flushes.perform_unawaited(call);
                 }
-                FileOp::Release { ticket, file } => {
+                FileOp::Act(ticket, file, FileAction::Close) => {
                     let at = self.place(file, held);
                     held.0[usize::from(file.slot)] = None;
                     self.close(at, Closing::Requested(ticket), ring, work, post);
+                }
+                FileOp::Act(ticket, file, act) => {
+                    let file = self.place(file, held);
+                    match Transfer::of(ticket, file, act) {
+                        Ok(transfer) => self.accept(transfer, ring, work, post),
+                        Err(act) => self.call(ticket, self.call_on(file, act), work, post),
+                    }
                 }
             }
         }
@@ -404,24 +363,23 @@ impl Files {
         }
     }
 
-    fn call_on(&self, file: File, held: &AgentFiles, act: FileAction) -> FileCall {
-        let file = Arc::clone(&self.at(self.place(file, held)).file);
+    fn call_on(&self, at: usize, act: FileAction) -> FileCall {
+        let file = Arc::clone(&self.at(at).file);
         FileCall { file, act }
     }
 
     fn as_call(&self, transfer: &Transfer) -> FileCall {
         let (span, at) = (transfer.span.clone(), transfer.at);
-        FileCall {
-            file: Arc::clone(&self.at(transfer.file).file),
-            act: match transfer.kind {
-                Kind::Read => FileAction::Read { span, at },
-                Kind::Write(durability) => FileAction::Write {
-                    span,
-                    at,
-                    durability,
-                },
+        let act = match transfer.kind {
+            Kind::Read => FileAction::Read { span, at },
+            Kind::Write(durability) => FileAction::Write {
+                span,
+                at,
+                durability,
+                may_block: false,
             },
-        }
+        };
+        self.call_on(transfer.file, act)
     }
 
     fn place(&self, file: File, held: &AgentFiles) -> usize {
@@ -440,6 +398,28 @@ impl Files {
 }
 
 impl Transfer {
+    /// Returns an action as a transfer, or gives it back if it stays off the ring.
+    #[inline]
+    fn of(ticket: Ticket, file: usize, act: FileAction) -> Result<Self, FileAction> {
+        let (span, at, kind) = match act {
+            FileAction::Read { span, at } => (span, at, Kind::Read),
+            FileAction::Write {
+                span,
+                at,
+                durability,
+                may_block: false,
+            } => (span, at, Kind::Write(durability)),
+            act => return Err(act),
+        };
+        Ok(Self {
+            ticket,
+            file,
+            span,
+            at,
+            kind,
+        })
+    }
+
     fn is_read(&self) -> bool {
         matches!(self.kind, Kind::Read)
     }
