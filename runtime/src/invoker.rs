@@ -12,7 +12,7 @@ pub use crate::group::{AGENT_TIMES_FILE, TurnTimes};
 use crate::{
     agent::{Agent, AgentProfile, Fault},
     cycle::Rng,
-    group::{AgentGroup, LONGEST_NS, ParkCheck, Turns},
+    group::{AgentGroup, Control, LONGEST_NS, ParkCheck, Turns},
     halt::Halt,
     heartbeat::{CycleClock, HeartbeatWriter},
     idle::IdleStrategy,
@@ -37,8 +37,7 @@ pub type FaultHandler = Box<dyn FnMut(&str, &Fault) + Send>;
 /// the first call, the invoker can be moved between threads.
 pub struct Invoker {
     state: State,
-    on_fault: FaultHandler,
-    halt: Halt,
+    control: Control,
     clock: CycleClock,
     /// It exists once the caller waits in its own event loop.
     descriptor: Option<Arc<WakeDescriptor>>,
@@ -100,8 +99,7 @@ impl Invoker {
                 has_brief_cycles: false,
                 times: Vec::new(),
             }),
-            on_fault,
-            halt,
+            control: Control { on_fault, halt },
             clock: CycleClock::new(),
             descriptor: None,
         }
@@ -151,7 +149,7 @@ impl Invoker {
     /// Binds the invoker to this thread, and makes a callback that waits follow the thread's idle strategy.
     pub(crate) fn set_callback_idle(&mut self, idle: IdleStrategy) {
         // On the wrong thread, the next duty cycle reports the error.
-        let _ = self.with_group(|group, _, _| {
+        let _ = self.with_group(|group, _| {
             group.callback_idle = idle;
             CycleStatus::Worked(0)
         });
@@ -159,9 +157,7 @@ impl Invoker {
 
     /// Turns the timing of the agents off or on again, so that a benchmark can measure its cost.
     pub fn set_timing(&mut self, is_on: bool) {
-        if let State::Bound(group) = &mut self.state
-            && let Some(group) = group.get()
-        {
+        if let Some(group) = self.group_mut() {
             group.set_timing(is_on);
         }
     }
@@ -179,27 +175,27 @@ impl Invoker {
     /// [`WrongThread`] if another thread made the first call.
     pub fn cycle(&mut self) -> Result<CycleStatus, WrongThread> {
         let may_have_waited = self.descriptor.is_some();
-        self.with_group(|group, halt, on_fault| {
+        self.with_group(|group, control| {
             if may_have_waited {
                 group.wake();
             }
             // The caller may have produced work for other threads since its last call.
             group.wake_others();
-            group.cycle(Turns::All, halt, on_fault)
+            group.cycle(Turns::All, control)
         })
     }
 
     /// Like [`Self::cycle`], for a loop that does nothing between calls and so has no reason to
     /// wake other threads first.
     pub(crate) fn cycle_in_loop(&mut self) -> Result<CycleStatus, WrongThread> {
-        self.with_group(|group, halt, on_fault| group.cycle(Turns::All, halt, on_fault))
+        self.with_group(|group, control| group.cycle(Turns::All, control))
     }
 
     /// Like [`Self::cycle`], for use while an agent of another invoker idles on this thread, as
     /// happens in the single-threaded simulator. It skips agents that may idle themselves, so that
     /// an agent that could continue is never stuck below another one on the call stack.
     pub(crate) fn cycle_nested(&mut self) -> Result<CycleStatus, WrongThread> {
-        self.with_group(|group, halt, on_fault| group.cycle(Turns::NoIdlers, halt, on_fault))
+        self.with_group(|group, control| group.cycle(Turns::NoIdlers, control))
     }
 
     /// Parks the thread until a datagram or completion arrives or an agent's deadline is due, for
@@ -217,11 +213,11 @@ impl Invoker {
         if let State::Unbound(_) = self.state {
             return Ok(());
         }
-        let parked = self.with_group(|group, halt, on_fault| {
+        let parked = self.with_group(|group, control| {
             // A loop that parks does not want a waiting callback to spin.
             group.callback_idle = IdleStrategy::BACKOFF;
             group.wake_others();
-            group.park(max_ns.min(LONGEST_NS), halt, on_fault)
+            group.park(max_ns.min(LONGEST_NS), control)
         });
         parked.map(|_| ())
     }
@@ -246,12 +242,12 @@ impl Invoker {
     /// Fails like [`Self::descriptor`], and if the caller is not the invoker's thread.
     pub fn prepare_to_wait(&mut self) -> io::Result<Duration> {
         let (descriptor, mut wait_ns) = (self.take_descriptor()?, 0);
-        let prepared = self.with_group(|group, halt, on_fault| {
+        let prepared = self.with_group(|group, control| {
             // A loop that waits does not want a waiting callback to spin.
             group.callback_idle = IdleStrategy::BACKOFF;
             group.wake_others();
             let cycled;
-            (cycled, wait_ns) = group.prepare_to_wait(&descriptor, halt, on_fault);
+            (cycled, wait_ns) = group.prepare_to_wait(&descriptor, control);
             cycled
         });
         self.descriptor = Some(descriptor);
@@ -265,7 +261,7 @@ impl Invoker {
             return Ok(descriptor);
         }
         let (descriptor, mut watched) = (Arc::new(WakeDescriptor::new()?), Ok(()));
-        let bound = self.with_group(|group, _, _| {
+        let bound = self.with_group(|group, _| {
             watched = group.signal_through(&descriptor);
             CycleStatus::Worked(0)
         });
@@ -276,20 +272,20 @@ impl Invoker {
     /// Runs one loop iteration of a thread with a waker: a duty cycle, followed by a park if the
     /// thread has been idle for a while.
     pub(crate) fn cycle_or_park(&mut self) -> Result<CycleStatus, WrongThread> {
-        self.with_group(|group, halt, on_fault| group.cycle_or_park(halt, on_fault))
+        self.with_group(|group, control| group.cycle_or_park(control))
     }
 
     /// Runs a brief cycle if one is allowed now.
     pub(crate) fn cycle_briefly(&mut self) -> Result<CycleStatus, WrongThread> {
-        self.with_group(|group, halt, on_fault| group.cycle_briefly(halt, on_fault))
+        self.with_group(|group, control| group.cycle_briefly(control))
     }
 
     /// Announces a park and runs the final duty cycle before it. The caller does the parking, and
     /// then calls [`Self::wake`].
     pub(crate) fn look(&mut self) -> Result<ParkCheck, WrongThread> {
         let mut may_wait = false;
-        let cycled = self.with_group(|group, halt, on_fault| {
-            let looked = group.look(halt, on_fault);
+        let cycled = self.with_group(|group, control| {
+            let looked = group.look(control);
             // A simulated thread does not park after any activity, even if the work count was 0.
             may_wait = looked.may_wait && !group.had_activity();
             looked.cycled
@@ -313,9 +309,7 @@ impl Invoker {
     /// Parks for `ns`, unless I/O arrives or an agent's deadline is due. The park is not announced,
     /// so other threads do not wake it.
     pub(crate) fn sleep(&mut self, ns: u64) {
-        if let State::Bound(bound) = &mut self.state
-            && let Some(group) = bound.get()
-        {
+        if let Some(group) = self.group_mut() {
             group.sleep(ns.min(LONGEST_NS));
         }
     }
@@ -329,7 +323,7 @@ impl Invoker {
     /// Calls `act` on the agent group, which is created on first use and dropped once it has ended.
     fn with_group(
         &mut self,
-        act: impl FnOnce(&mut AgentGroup, &Halt, &mut FaultHandler) -> CycleStatus,
+        act: impl FnOnce(&mut AgentGroup, &mut Control) -> CycleStatus,
     ) -> Result<CycleStatus, WrongThread> {
         if let State::Unbound(_) = self.state {
             self.bind();
@@ -337,7 +331,7 @@ impl Invoker {
         let State::Bound(bound) = &mut self.state else {
             return Ok(CycleStatus::Ended);
         };
-        let cycled = act(here(bound)?, &self.halt, &mut self.on_fault);
+        let cycled = act(here(bound)?, &mut self.control);
         if cycled == CycleStatus::Ended {
             self.state = State::Ended;
         }
@@ -347,6 +341,13 @@ impl Invoker {
     pub(crate) fn group(&self) -> Option<&AgentGroup> {
         match &self.state {
             State::Bound(bound) => bound.peek().map(|group| &**group),
+            State::Unbound(_) | State::Ended => None,
+        }
+    }
+
+    fn group_mut(&mut self) -> Option<&mut AgentGroup> {
+        match &mut self.state {
+            State::Bound(bound) => bound.get().map(|group| &mut **group),
             State::Unbound(_) | State::Ended => None,
         }
     }
@@ -367,9 +368,7 @@ impl Invoker {
     /// Drops everything without closing it, after a panic on this thread. The agents are dropped
     /// first, so that anything that waits for one of them notices that it is gone.
     pub(crate) fn abandon(mut self) {
-        if let State::Bound(bound) = &mut self.state
-            && let Some(group) = bound.get()
-        {
+        if let Some(group) = self.group_mut() {
             group.abandon_agents();
         }
     }
@@ -388,7 +387,7 @@ impl Invoker {
 
     /// Returns the stop flag that this invoker observes.
     pub fn halt(&self) -> &Halt {
-        &self.halt
+        &self.control.halt
     }
 
     fn bind(&mut self) {
@@ -405,8 +404,8 @@ impl Invoker {
         );
         group.has_brief_cycles |= unbound.has_brief_cycles;
         group.share_times(unbound.times);
-        group.register_waker(self.halt.wakers());
-        let heartbeats = self.halt.heartbeats();
+        group.register_waker(self.control.halt.wakers());
+        let heartbeats = self.control.halt.heartbeats();
         group.take_heartbeats(heartbeats);
         for writer in unbound.writers {
             heartbeats.keep(writer);

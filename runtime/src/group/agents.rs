@@ -3,11 +3,9 @@
 
 use std::time::Duration;
 
-use super::{AgentGroup, Lifecycle, Turns};
+use super::{AgentGroup, Control, Lifecycle, Turns};
 use crate::{
     agent::{AgentProfile, Fault},
-    halt::Halt,
-    invoker::FaultHandler,
     scheduler::{Depth, Probe, Scheduler},
 };
 
@@ -20,8 +18,7 @@ use crate::{
 /// Each method that takes an index panics if the index is out of range.
 pub struct Agents<'a> {
     pub(super) group: &'a mut AgentGroup,
-    pub(super) halt: &'a Halt,
-    pub(super) on_fault: &'a mut FaultHandler,
+    pub(super) control: &'a mut Control,
     pub(super) turns: Turns,
     pub(super) depth: Depth,
     /// Whether this brief cycle leaves out the agents that only manage streams.
@@ -125,13 +122,13 @@ impl Agents<'_> {
     }
 
     fn run_slot(&mut self, at: usize) -> usize {
-        let (halt, depth) = (self.halt, self.depth);
-        let turned = self.group.turn(at, depth, false, halt, self.on_fault);
+        let depth = self.depth;
+        let turned = self.group.turn(at, depth, false, self.control);
         let mut work = turned.work;
         // If a write or send that the agent just queued has already completed, run the agent again
         // now, so that the agents after it can act on the result in this cycle.
         if turned.has_ended {
-            work += self.group.turn(at, depth, false, halt, self.on_fault).work;
+            work += self.group.turn(at, depth, false, self.control).work;
         }
         self.group.slots[at].progress.is_served = true;
         self.work += work;
@@ -188,7 +185,7 @@ impl Agents<'_> {
         if !self.may_run(at) {
             return;
         }
-        let turned = self.group.turn(at, depth, true, self.halt, self.on_fault);
+        let turned = self.group.turn(at, depth, true, self.control);
         if turned.work == 0 && !turned.has_staged {
             return;
         }
@@ -197,8 +194,7 @@ impl Agents<'_> {
         let fault = Fault::stop(format!(
             "missed wake-up: `{name}` reported no work, but its duty cycle found some"
         ));
-        (self.on_fault)(name, &fault);
-        self.halt.request(name, &fault.to_string());
+        self.control.report(name, &fault);
     }
 
     #[inline]

@@ -47,6 +47,23 @@ pub(crate) enum Turns {
     NoIdlers,
 }
 
+/// Where a thread's faults go, and the stop flag of its node. The invoker keeps both after its
+/// agents have ended.
+pub(crate) struct Control {
+    pub(crate) on_fault: FaultHandler,
+    pub(crate) halt: Halt,
+}
+
+impl Control {
+    /// Passes an agent's fault to the handler, and stops the node if its class says so.
+    fn report(&mut self, name: &str, fault: &Fault) {
+        (self.on_fault)(name, fault);
+        if fault.class() == FaultClass::Stop {
+            request_with_cause(&self.halt, fault.halt_cause, name, &fault.to_string());
+        }
+    }
+}
+
 /// The agents of a thread and their backend.
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct AgentGroup {
@@ -272,18 +289,13 @@ impl AgentGroup {
         }
     }
 
-    pub(crate) fn cycle(
-        &mut self,
-        turns: Turns,
-        halt: &Halt,
-        on_fault: &mut FaultHandler,
-    ) -> CycleStatus {
-        if halt.is_requested() {
+    pub(crate) fn cycle(&mut self, turns: Turns, control: &mut Control) -> CycleStatus {
+        if control.halt.is_requested() {
             self.close_next();
         }
         self.activity = Activity::Nothing;
         self.backend.order_turns(&mut self.order);
-        let work = self.round(turns, halt, on_fault);
+        let work = self.round(turns, control);
         if work == 0 {
             self.backend.on_idle();
         }
@@ -294,7 +306,7 @@ impl AgentGroup {
     }
 
     /// Collects completions, and lets the scheduler run the agents. Returns their work count.
-    fn round(&mut self, turns: Turns, halt: &Halt, on_fault: &mut FaultHandler) -> usize {
+    fn round(&mut self, turns: Turns, control: &mut Control) -> usize {
         let purpose = mem::take(&mut self.next_cycle);
         self.timer.pause();
         match purpose {
@@ -306,8 +318,8 @@ impl AgentGroup {
         self.has_deliveries = self.backend.has_deliveries();
         self.now = self.backend.now();
         let may_park = matches!(purpose, NextCycle::BeforePark { .. });
-        if !may_park && turns == Turns::All && self.may_be_brief(halt) {
-            let work = self.run_agents(turns, Depth::Brief, false, halt, on_fault);
+        if !may_park && turns == Turns::All && self.may_be_brief(&control.halt) {
+            let work = self.run_agents(turns, Depth::Brief, false, control);
             if self.activity > Activity::Nothing {
                 self.wake_others();
             }
@@ -321,7 +333,7 @@ impl AgentGroup {
         } else {
             Depth::Quick
         };
-        let work = self.run_agents(turns, depth, may_park, halt, on_fault);
+        let work = self.run_agents(turns, depth, may_park, control);
         self.full_cycles.on_full(work, self.now.mono_ns);
         work
     }
@@ -335,19 +347,15 @@ impl AgentGroup {
 
     /// Runs a brief cycle if one is allowed now, and returns its work count. The simulator calls this
     /// before each check for a park, because its threads never spin.
-    pub(crate) fn cycle_briefly(
-        &mut self,
-        halt: &Halt,
-        on_fault: &mut FaultHandler,
-    ) -> CycleStatus {
+    pub(crate) fn cycle_briefly(&mut self, control: &mut Control) -> CycleStatus {
         if self.has_brief_cycles {
             self.now = self.backend.now();
         }
-        if !self.may_be_brief(halt) {
+        if !self.may_be_brief(&control.halt) {
             return CycleStatus::Worked(0);
         }
         self.next_cycle = NextCycle::OnlyBrief;
-        self.cycle(Turns::All, halt, on_fault)
+        self.cycle(Turns::All, control)
     }
 
     fn run_agents(
@@ -355,16 +363,14 @@ impl AgentGroup {
         turns: Turns,
         depth: Depth,
         may_park: bool,
-        halt: &Halt,
-        on_fault: &mut FaultHandler,
+        control: &mut Control,
     ) -> usize {
         let mut scheduler = self.scheduler.take();
         let mut agents = Agents {
             skips_housekeeping: depth == Depth::Brief
                 && self.full_cycles.skips_housekeeping(self.now.mono_ns),
             group: self,
-            halt,
-            on_fault,
+            control,
             turns,
             depth,
             work: 0,
@@ -372,7 +378,9 @@ impl AgentGroup {
         match &mut scheduler {
             // After a stop request, use the default scheduler, because a custom one might never run
             // an agent that has to close.
-            Some(scheduler) if !halt.is_requested() => agents.run_with(&mut **scheduler, may_park),
+            Some(scheduler) if !agents.control.halt.is_requested() => {
+                agents.run_with(&mut **scheduler, may_park)
+            }
             _ => ReadyDriven.run_cycle(&mut agents),
         }
         let work = agents.work;
@@ -402,8 +410,7 @@ impl AgentGroup {
         at: usize,
         depth: Depth,
         is_audit: bool,
-        halt: &Halt,
-        on_fault: &mut FaultHandler,
+        control: &mut Control,
     ) -> StepResult {
         let slot = &mut self.slots[at];
         let (life, may_idle) = (slot.life, slot.profile.has(AgentProfile::MAY_IDLE));
@@ -442,8 +449,7 @@ impl AgentGroup {
             let mut peers = Peers {
                 at: at as u16,
                 group: self,
-                halt,
-                on_fault,
+                control,
             };
             let mut cycle =
                 queues.cycle(now, may_idle.then_some(&mut peers as &mut dyn PeerRunner));
@@ -463,7 +469,7 @@ impl AgentGroup {
             return StepResult::default();
         }
         let has_failed = self.slots[at].times.count_fault(result.is_err());
-        let (next, work) = self.handle_result(agent.name(), life, result, halt, on_fault);
+        let (next, work) = self.handle_result(agent.name(), life, result, control);
         // The idle strategy must not act before the other agents have had their cycle.
         let work = work + usize::from(queues.wake.wakes_others && !has_failed);
         if next == Lifecycle::Gone {
@@ -517,18 +523,14 @@ impl AgentGroup {
         name: &str,
         life: Lifecycle,
         result: Result<WorkStatus, Fault>,
-        halt: &Halt,
-        on_fault: &mut FaultHandler,
+        control: &mut Control,
     ) -> (Lifecycle, usize) {
         match result {
             Ok(WorkStatus::Finished) => (Lifecycle::Gone, 1),
             Ok(WorkStatus::Worked(work)) if life == Lifecycle::New => (Lifecycle::Working, work),
             Ok(WorkStatus::Worked(work)) => (life, work),
             Err(fault) => {
-                on_fault(name, &fault);
-                if fault.class() == FaultClass::Stop {
-                    request_with_cause(halt, fault.halt_cause, name, &fault.to_string());
-                }
+                control.report(name, &fault);
                 // An agent that failed to start or to close is not retried.
                 let ends = life != Lifecycle::Working || fault.class() == FaultClass::Stop;
                 (if ends { Lifecycle::Gone } else { life }, 0)

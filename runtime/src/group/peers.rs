@@ -2,13 +2,11 @@
 
 use std::{hint, thread};
 
-use super::{AgentGroup, Turns};
+use super::{AgentGroup, Control, Turns};
 use crate::{
     clock::Now,
     cycle::{PeerRunner, Stopping},
-    halt::Halt,
     idle::{IdleStrategy, Pause},
-    invoker::FaultHandler,
 };
 
 /// A callback that has run for this long since it last idled has made progress, which ends a backoff.
@@ -19,8 +17,7 @@ pub(super) struct Peers<'a> {
     /// The slot of the running agent.
     pub(super) at: u16,
     pub(super) group: &'a mut AgentGroup,
-    pub(super) halt: &'a Halt,
-    pub(super) on_fault: &'a mut FaultHandler,
+    pub(super) control: &'a mut Control,
 }
 
 impl PeerRunner for Peers<'_> {
@@ -32,7 +29,7 @@ impl PeerRunner for Peers<'_> {
             && group.backend.now().mono_ns - group.callback_resumed_ns > PROGRESS_NS;
         // Other threads may be waiting for what the callback did before it idled.
         group.wake_others();
-        let mut work = group.round(Turns::NoIdlers, self.halt, self.on_fault);
+        let mut work = group.round(Turns::NoIdlers, self.control);
         work += group.backend.run_others();
         match group.callback_idle.idle(work + usize::from(has_progressed)) {
             Pause::None => {}
@@ -57,7 +54,7 @@ impl PeerRunner for Peers<'_> {
 
 impl Peers<'_> {
     fn check(&self) -> Result<(), Stopping> {
-        if self.halt.is_requested() || self.group.backend.is_lost() {
+        if self.control.halt.is_requested() || self.group.backend.is_lost() {
             return Err(Stopping);
         }
         Ok(())

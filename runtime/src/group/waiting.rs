@@ -5,13 +5,12 @@
 
 use std::{hint, io, rc::Rc, sync::Arc, thread};
 
-use super::{Activity, AgentGroup, NextCycle, Slot, Turns};
+use super::{Activity, AgentGroup, Control, NextCycle, Slot, Turns};
 use crate::{
     agent::AgentProfile,
     clock::Now,
-    halt::Halt,
     idle::WakeReason,
-    invoker::{CycleStatus, FaultHandler},
+    invoker::CycleStatus,
     wakers::{Listener, Wakers, descriptor::WakeDescriptor},
 };
 
@@ -74,11 +73,7 @@ impl AgentGroup {
     }
 
     /// Runs one duty cycle of a thread with a waker, and parks if the recent cycles were idle.
-    pub(crate) fn cycle_or_park(
-        &mut self,
-        halt: &Halt,
-        on_fault: &mut FaultHandler,
-    ) -> CycleStatus {
+    pub(crate) fn cycle_or_park(&mut self, control: &mut Control) -> CycleStatus {
         if self.is_whole_node && self.had_activity() {
             self.wait_policy.expect_no_more();
         }
@@ -86,12 +81,12 @@ impl AgentGroup {
             if self.wait_policy.is_trying() {
                 thread::yield_now();
             }
-            let cycled = self.cycle(Turns::All, halt, on_fault);
+            let cycled = self.cycle(Turns::All, control);
             self.wait_policy.note(cycled);
             return cycled;
         }
-        let ParkCheck { cycled, may_wait } = self.look(halt, on_fault);
-        let has_polled_clients = halt.wakers().has_polled_clients();
+        let ParkCheck { cycled, may_wait } = self.look(control);
+        let has_polled_clients = control.halt.wakers().has_polled_clients();
         if self.wait_policy.note(cycled)
             && self.activity != Activity::Completion
             && has_polled_clients
@@ -142,17 +137,16 @@ impl AgentGroup {
     pub(crate) fn prepare_to_wait(
         &mut self,
         descriptor: &WakeDescriptor,
-        halt: &Halt,
-        on_fault: &mut FaultHandler,
+        control: &mut Control,
     ) -> (CycleStatus, u64) {
         let cycled = if self.waker.is_some() {
-            self.look(halt, on_fault).cycled
+            self.look(control).cycled
         } else {
             // The caller may have given the agents work since their last duty cycle.
             self.next_cycle = NextCycle::BeforePark {
                 polls_sockets: false,
             };
-            self.cycle(Turns::All, halt, on_fault)
+            self.cycle(Turns::All, control)
         };
         if cycled != CycleStatus::Worked(0) {
             return (cycled, 0);
@@ -162,7 +156,7 @@ impl AgentGroup {
         let longest_ns = if self.waker.is_none() || self.had_activity() {
             FIRST_POLL_NS
         } else {
-            let has_polled_clients = halt.wakers().has_polled_clients();
+            let has_polled_clients = control.halt.wakers().has_polled_clients();
             self.longest_park_ns(has_polled_clients, self.all_have_deadlines())
         };
         let wait_ns = self.backend.prepare_to_wait(longest_ns.min(LONGEST_NS));
@@ -173,13 +167,8 @@ impl AgentGroup {
     }
 
     /// Checks for work once more, and then parks for at most `max_ns`.
-    pub(crate) fn park(
-        &mut self,
-        max_ns: u64,
-        halt: &Halt,
-        on_fault: &mut FaultHandler,
-    ) -> CycleStatus {
-        let ParkCheck { cycled, may_wait } = self.look(halt, on_fault);
+    pub(crate) fn park(&mut self, max_ns: u64, control: &mut Control) -> CycleStatus {
+        let ParkCheck { cycled, may_wait } = self.look(control);
         if may_wait {
             let is_in_doubt = self.waker.is_some() && self.had_activity();
             self.sleep(match is_in_doubt {
@@ -193,7 +182,7 @@ impl AgentGroup {
 
     /// Announces a park, so that other threads wake this one from now on, and runs a final duty
     /// cycle. Without a waker, it runs no cycle.
-    pub(crate) fn look(&mut self, halt: &Halt, on_fault: &mut FaultHandler) -> ParkCheck {
+    pub(crate) fn look(&mut self, control: &mut Control) -> ParkCheck {
         let Some(waker) = &self.waker else {
             let cycled = CycleStatus::Worked(0);
             return ParkCheck {
@@ -208,7 +197,7 @@ impl AgentGroup {
         // arriving. In that case it must still poll its sockets.
         let polls_sockets = self.is_whole_node && self.activity == Activity::Completion;
         self.next_cycle = NextCycle::BeforePark { polls_sockets };
-        let mut cycled = self.cycle(Turns::All, halt, on_fault);
+        let mut cycled = self.cycle(Turns::All, control);
         // A remote client may have missed the announcement while its append was not yet visible.
         // After any activity, the first park is short anyway.
         if let Some(announced_ns) = announced_ns
@@ -221,7 +210,7 @@ impl AgentGroup {
             self.next_cycle = NextCycle::BeforePark {
                 polls_sockets: false,
             };
-            cycled = self.cycle(Turns::All, halt, on_fault);
+            cycled = self.cycle(Turns::All, control);
         }
         ParkCheck {
             cycled,
