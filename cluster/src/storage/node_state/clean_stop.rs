@@ -184,7 +184,7 @@ impl CleanStop {
 
     /// Returns the record that is valid for the files as they are now.
     fn encode(&self, disk: &dyn Disk) -> io::Result<Vec<u8>> {
-        let modified_ns = disk.try_modified_ns(&self.cluster.join(layout::FILE_NAME));
+        let modified_ns = disk.modified_ns(&self.cluster.join(layout::FILE_NAME));
         let modified_ns = default_if_lost(modified_ns)?;
         let mut record = VERSION.to_le_bytes().to_vec();
         record.extend(modified_ns.unwrap_or_default().to_le_bytes());

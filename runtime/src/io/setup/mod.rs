@@ -160,16 +160,11 @@ pub trait Disk {
     }
 
     /// Returns when a file was last written, in nanoseconds since the epoch, if that is known.
-    fn modified_ns(&self, _path: &Path) -> Option<u128> {
-        None
-    }
-
-    /// Like `modified_ns`, but tells a failure from a time that is unknown.
     ///
     /// # Errors
     /// Fails if the file's metadata cannot be read.
-    fn try_modified_ns(&self, path: &Path) -> io::Result<Option<u128>> {
-        Ok(self.modified_ns(path))
+    fn modified_ns(&self, _path: &Path) -> io::Result<Option<u128>> {
+        Ok(None)
     }
 
     /// Returns the alignment that direct I/O on a file needs, or 0 if that is unknown.
@@ -305,11 +300,7 @@ impl Disk for OsDisk {
         super::probes::page_cache::id(self.boot_id(), directory)
     }
 
-    fn modified_ns(&self, path: &Path) -> Option<u128> {
-        self.try_modified_ns(path).ok()?
-    }
-
-    fn try_modified_ns(&self, path: &Path) -> io::Result<Option<u128>> {
+    fn modified_ns(&self, path: &Path) -> io::Result<Option<u128>> {
         let modified = fs::metadata(path).map_err(explaining(path))?.modified()?;
         let since_epoch = modified.duration_since(UNIX_EPOCH).ok();
         Ok(since_epoch.map(|it| it.as_nanos()))
@@ -423,8 +414,6 @@ fn zero_range(file: &impl AsRawFd, from: u64, to: u64) -> io::Result<()> {
 pub struct MemoryDisk {
     files: BTreeMap<PathBuf, Vec<u8>>,
     directories: BTreeSet<PathBuf>,
-    /// The value that [`Disk::boot_id`] returns.
-    pub(crate) boot: Option<u128>,
 }
 
 impl MemoryDisk {
@@ -516,7 +505,7 @@ impl Disk for MemoryDisk {
     }
 
     fn boot_id(&self) -> Option<u128> {
-        self.boot
+        None
     }
 }
 

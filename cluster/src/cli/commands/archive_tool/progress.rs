@@ -155,12 +155,8 @@ impl Disk for WatchedDisk<'_> {
         OsDisk.page_cache_id(directory)
     }
 
-    fn modified_ns(&self, path: &Path) -> Option<u128> {
+    fn modified_ns(&self, path: &Path) -> io::Result<Option<u128>> {
         OsDisk.modified_ns(path)
-    }
-
-    fn try_modified_ns(&self, path: &Path) -> io::Result<Option<u128>> {
-        OsDisk.try_modified_ns(path)
     }
 
     fn direct_alignment(&self, path: &Path) -> u32 {
