@@ -16,6 +16,7 @@ const STATX_MNT_ID_UNIQUE: u32 = 0x4000;
 
 /// The parts of the kernel's `struct statx` that are needed here.
 #[repr(C)]
+#[derive(Default)]
 struct Status {
     mask: u32,
     before: [u32; 19],
@@ -61,17 +62,7 @@ fn status(file: &impl AsRawFd, field: u32) -> Option<Status> {
 
 fn status_at(start: RawFd, path: &CStr, field: u32) -> Option<Status> {
     const { assert!(size_of::<Status>() == 256) };
-    let mut status = Status {
-        mask: 0,
-        before: [0; 19],
-        birth_seconds: 0,
-        birth_ns: 0,
-        between: [0; 13],
-        mount_id: 0,
-        direct_memory_alignment: 0,
-        direct_offset_alignment: 0,
-        after: [0; 12],
-    };
+    let mut status = Status::default();
     // SAFETY: the path ends with a zero byte, and the buffer has the size
     // and alignment of `struct statx`.
     let result = unsafe {
