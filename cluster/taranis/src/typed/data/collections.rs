@@ -11,10 +11,9 @@ use std::{
     sync::Arc,
 };
 
-use super::{Data, Depth, Invalid, Reader, Writer, standard::data};
-use crate::typed::shape::ShapeBuilder;
+use super::standard::data;
 
-/// Implements [`Data`] for a list whose elements are a slice.
+/// Implements `Data` for a list whose elements are a slice.
 macro_rules! slice {
     (impl[$($generics:tt)*] $type:ty, $item:ty) => {
         data! {
@@ -36,7 +35,7 @@ slice!(impl[T: Data] Arc<[T]>, T);
 #[cfg(feature = "smallvec")]
 slice!(impl[A: smallvec::Array<Item: Data> + 'static] smallvec::SmallVec<A>, A::Item);
 
-/// Implements [`Data`] for any other collection.
+/// Implements `Data` for any other collection.
 ///
 /// The order is `ordered` if it is a part of the value, `hashed` if it depends on the hasher `S`, and `heap` if
 /// equal values may differ in it, but all members have the same. `$new` makes what `$add` fills, which is then
@@ -79,7 +78,7 @@ macro_rules! collection {
     };
 }
 
-/// Implements [`Data`] for a crate's map and set with a hasher.
+/// Implements `Data` for a crate's map and set with a hasher.
 macro_rules! tables {
     ($($map:ident)::+, $($set:ident)::+, $order:ident) => {
         collection! {

@@ -5,20 +5,12 @@
 #[cfg(any(feature = "bytes", feature = "serde_bytes"))]
 macro_rules! buffer {
     ($type:ty, $from:expr) => {
-        const _: () = {
-            use super::{
-                Data, Depth, Invalid, Reader, Writer,
-                standard::{data, write_bytes},
-            };
-            use crate::typed::shape::ShapeBuilder;
-
-            data! {
-                impl[] $type,
-                |it, to| write_bytes(it, to),
-                |from, _| from.slice().map($from),
-                |shapes| Vec::<u8>::shape(shapes)
-            }
-        };
+        super::standard::data! {
+            impl[] $type,
+            |it, to| super::standard::write_bytes(it, to),
+            |from, _| from.slice().map($from),
+            |shapes| Vec::<u8>::shape(shapes)
+        }
     };
 }
 
@@ -31,13 +23,7 @@ buffer!(serde_bytes::ByteBuf, Self::from);
 
 #[cfg(feature = "uuid")]
 mod of_uuid {
-    use crate::typed::{
-        data::{
-            Data, Depth, Invalid, Reader, Writer,
-            standard::{data, write_bytes},
-        },
-        shape::ShapeBuilder,
-    };
+    use crate::typed::data::standard::{data, write_bytes};
 
     data! {
         impl[] uuid::Uuid,
@@ -51,13 +37,7 @@ mod of_uuid {
 mod of_ordered_float {
     use ordered_float::{FloatCore, NotNan, OrderedFloat};
 
-    use crate::typed::{
-        data::{
-            Data, Depth, Invalid, Reader, Writer,
-            standard::{data, stored_as},
-        },
-        shape::ShapeBuilder,
-    };
+    use crate::typed::data::standard::{data, stored_as};
 
     stored_as!(impl[T: Data + FloatCore] OrderedFloat<T>, T, |it| it.0, |float| Some(Self(float)));
     stored_as!(impl[T: Data + FloatCore] NotNan<T>, T, |it| it.into_inner(), |float| Self::new(float).ok());
@@ -67,10 +47,7 @@ mod of_ordered_float {
 mod of_rust_decimal {
     use rust_decimal::Decimal;
 
-    use crate::typed::{
-        data::{Data, Depth, Invalid, Reader, Writer, standard::data},
-        shape::ShapeBuilder,
-    };
+    use crate::typed::data::standard::data;
 
     data! {
         impl[] Decimal,
@@ -99,12 +76,9 @@ mod of_chrono {
         TimeDelta, Timelike as _, Utc,
     };
 
-    use crate::typed::{
-        data::{
-            Data, Depth, Form, Invalid, Reader, Writer,
-            standard::{data, stored_as},
-        },
-        shape::ShapeBuilder,
+    use crate::typed::data::{
+        Form,
+        standard::{data, stored_as},
     };
 
     /// The length of an offset with seconds, such as `+05:30:15`.
@@ -194,13 +168,7 @@ mod of_chrono {
 mod of_time {
     use time::{Date, Duration, OffsetDateTime, PrimitiveDateTime, Time, UtcDateTime, UtcOffset};
 
-    use crate::typed::{
-        data::{
-            Data, Depth, Invalid, Reader, Writer,
-            standard::{data, stored_as},
-        },
-        shape::ShapeBuilder,
-    };
+    use crate::typed::data::standard::{data, stored_as};
 
     /// The year, the day of the year, the hour, the minute, the second and the nanosecond.
     type Parts = (i32, u16, u8, u8, u8, u32);

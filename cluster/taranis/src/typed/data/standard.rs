@@ -10,10 +10,11 @@ use postcard_core::{
     varint::{de_zig_zag_i16, varint_u128, zig_zag_i64, zig_zag_i128},
 };
 
-use super::{Data, Depth, Form, Invalid, Reader, Writer};
-use crate::typed::shape::{Primitive, ShapeBuilder};
+use super::{Form, Writer};
+use crate::typed::shape::Primitive;
 
-/// Implements [`Data`] from the bodies of its functions. Further items may follow them.
+/// Implements `Data` from the bodies of its functions. Further items may follow them. All of them
+/// can use the names in the signatures.
 macro_rules! data {
     (
         impl[$($generics:tt)*] $type:ty,
@@ -22,28 +23,36 @@ macro_rules! data {
         |$shapes:pat_param| $shape:expr
         $(, $more:item)*
     ) => {
-        impl<$($generics)*> Data for $type {
-            #[inline]
-            fn write<W: Writer>(&self, $to: &mut W) {
-                let $this = self;
-                $write
-            }
+        const _: () = {
+            use $crate::typed::{
+                data::{Data, Depth, Invalid, Reader, Writer},
+                shape::ShapeBuilder,
+            };
 
-            #[inline]
-            fn read($from: &mut Reader<'_>, $depth: Depth) -> Result<Self, Invalid> {
-                $read
-            }
+            impl<$($generics)*> Data for $type {
+                #[inline]
+                fn write<W: Writer>(&self, $to: &mut W) {
+                    let $this = self;
+                    $write
+                }
 
-            fn shape($shapes: &mut ShapeBuilder) -> usize {
-                $shape
-            }
+                #[inline]
+                fn read($from: &mut Reader<'_>, $depth: Depth) -> Result<Self, Invalid> {
+                    $read
+                }
 
-            $($more)*
-        }
+                fn shape($shapes: &mut ShapeBuilder) -> usize {
+                    $shape
+                }
+
+                $($more)*
+            }
+        };
     };
 }
 
-/// Implements [`Data`] for a type that has the bytes and the shape of another, to which it is converted without loss.
+/// Implements `Data` for a type that has the bytes and the shape of another, to which it is
+/// converted without loss.
 macro_rules! stored_as {
     (impl[$($generics:tt)*] $type:ty, $stored:ty, |$this:ident| $into:expr, |$it:pat_param| $from:expr) => {
         data! {
@@ -279,7 +288,7 @@ data! {
     |shapes| shapes.array(T::shape, N)
 }
 
-/// Implements [`Data`] for the tuple of these types, and for all shorter ones.
+/// Implements `Data` for the tuple of these types, and for all shorter ones.
 macro_rules! tuples {
     () => {};
     ($first:ident $($rest:ident)*) => {
