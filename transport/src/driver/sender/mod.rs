@@ -175,7 +175,7 @@ impl Sender {
                     self.queues.outbox.push(FromSender::Problem(text));
                 }
             }
-            if let Some(in_flight) = self.sends_in_flight.remove(key(ticket)) {
+            if let Some(in_flight) = self.sends_in_flight.remove(ticket_key(ticket)) {
                 let mut sent = self.count_sent(in_flight.flight, &outcome);
                 if !in_flight.is_repeated {
                     sent = SendExtent::All;
@@ -425,7 +425,7 @@ impl Sender {
                         flight,
                         is_repeated,
                     };
-                    self.sends_in_flight.insert(key(ticket), in_flight);
+                    self.sends_in_flight.insert(ticket_key(ticket), in_flight);
                 };
                 let mut out = StreamOutput {
                     net: Outlet::new(net, self.links.as_deref_mut()),
@@ -590,10 +590,4 @@ impl Agent for Sender {
 /// Returns the keys that an endpoint's streams can have in the index.
 const fn streams_of(endpoint: SendEndpointId) -> RangeInclusive<(SendEndpointId, i32, i32)> {
     (endpoint, i32::MIN, i32::MIN)..=(endpoint, i32::MAX, i32::MAX)
-}
-
-/// Converts the ticket that identifies a queued send into its key in `sends_in_flight`. The key is
-/// unique among the in-flight sends.
-fn key(ticket: Ticket) -> i64 {
-    ticket_key(ticket)
 }
