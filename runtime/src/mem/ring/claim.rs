@@ -72,7 +72,7 @@ impl<'a> Claim<'a> {
         if self.ring.region.load_relaxed32(at) != -record_len {
             return Err(ClaimLost);
         }
-        // SYNC ring-committed: pairs with the load in `Reader::read`.
+        // SYNC ring-committed: pairs with the load in `Consumer::read`.
         self.ring.region.store_release32(at, record_len);
         Ok(())
     }
@@ -100,7 +100,7 @@ pub(super) fn pad(ring: &Ring, index: usize, len: usize) {
     // SYNC ring-claimed: the negative length must be visible before the type, as in `Claim::begin`.
     fence(Ordering::Release);
     region.store_relaxed32(index + TYPE_OFFSET, PADDING_TYPE);
-    // SYNC ring-committed: publishes the padding record. Pairs with the load in `Reader::read`.
+    // SYNC ring-committed: publishes the padding record. Pairs with the load in `Consumer::read`.
     region.store_release32(index + LENGTH_OFFSET, len as i32);
 }
 

@@ -4,7 +4,6 @@
 use super::{
     BadRing, Claim, Refused, Ring, claim,
     layout::{HEADER_LEN, LENGTH_OFFSET, PADDING_TYPE, RECORD_ALIGNMENT, TYPE_OFFSET},
-    read::{CorruptRecord, Reader},
 };
 use crate::mem::region::Region;
 
@@ -99,7 +98,9 @@ impl Producer {
 /// The single consumer of a ring buffer, such as the driver's conductor.
 #[derive(Debug)]
 pub struct Consumer {
-    reader: Reader,
+    pub(super) ring: Ring,
+    /// Messages are copied here, because another process could change them in place at any time.
+    pub(super) scratch: Box<[u8]>,
 }
 
 impl Consumer {
@@ -110,31 +111,13 @@ impl Consumer {
     /// [`BadRing`] if the region cannot hold a ring buffer.
     pub fn open(region: Region) -> Result<Self, BadRing> {
         let ring = Ring::open(region)?;
-        Ok(Self {
-            reader: Reader::new(ring),
-        })
+        let scratch = vec![0; ring.max_message_len].into();
+        Ok(Self { ring, scratch })
     }
 
     /// Returns the ring buffer's shared state.
     pub fn ring(&self) -> &Ring {
-        &self.reader.ring
-    }
-
-    /// Passes the type id and bytes of up to `limit` messages to `handler`, and returns their
-    /// number.
-    ///
-    /// Reading stops at the end of the buffer, so a second call may find more. Type ids are not
-    /// validated and can be any value except −1.
-    ///
-    /// # Errors
-    /// [`CorruptRecord`] if another process corrupted the buffer. The claimed bytes from that
-    /// record on are skipped, and reading may continue.
-    pub fn read(
-        &mut self,
-        limit: usize,
-        handler: impl FnMut(i32, &[u8]),
-    ) -> Result<usize, CorruptRecord> {
-        self.reader.read(limit, handler)
+        &self.ring
     }
 
     /// Turns an uncommitted claim at the head into padding. Returns whether there was one.

@@ -4,27 +4,20 @@
 use super::{
     Ring,
     layout::{self, HEADER_LEN, LENGTH_OFFSET, PADDING_TYPE, TYPE_OFFSET},
+    mpsc::Consumer,
 };
 
-/// The reading side of a ring buffer. Messages are copied to a scratch buffer, because another
-/// process could change them in place at any time.
-#[derive(Debug)]
-pub(super) struct Reader {
-    pub(super) ring: Ring,
-    scratch: Box<[u8]>,
-}
-
-impl Reader {
-    pub(super) fn new(ring: Ring) -> Self {
-        Self {
-            scratch: vec![0; ring.max_message_len].into(),
-            ring,
-        }
-    }
-
-    /// Passes up to `limit` messages to `handler`, stopping at the end of the buffer. Returns the
-    /// number consumed.
-    pub(super) fn read(
+impl Consumer {
+    /// Passes the type id and bytes of up to `limit` messages to `handler`, and returns their
+    /// number.
+    ///
+    /// Reading stops at the end of the buffer, so a second call may find more. Type ids are not
+    /// validated and can be any value except −1.
+    ///
+    /// # Errors
+    /// [`CorruptRecord`] if another process corrupted the buffer. The claimed bytes from that
+    /// record on are skipped, and reading may continue.
+    pub fn read(
         &mut self,
         limit: usize,
         mut handler: impl FnMut(i32, &[u8]),
