@@ -2,7 +2,7 @@
 //! §7.2).
 
 use super::{
-    Kind, MarkFields, MarkRelay,
+    Kind, MarkFileReader, MarkRelay,
     layout::{
         ACTIVATING, ACTIVITY_TIMESTAMP, FAILED_START, Field32, Field64, HEADER_LEN, PID,
         START_TIMESTAMP, TERMINATED, VERSION,
@@ -22,7 +22,7 @@ use crate::{
 /// [`Self::signal_terminated`] on shutdown.
 #[derive(Debug)]
 pub struct MarkFile {
-    words: MarkFields,
+    words: MarkFileReader,
     version: Word32,
     activity: Word64,
     /// If set, heartbeats are stored here, and a [`MarkRelay`] copies them to the file.
@@ -62,7 +62,7 @@ impl MarkFile {
                 min: HEADER_LEN.saturating_add(error_buffer_len),
             })?;
         region.write_words(0, &kind.sbe_header());
-        let mark = Self::over(MarkFields::open(region, kind)?)?;
+        let mark = Self::over(MarkFileReader::open(region, kind)?)?;
         mark.set32(kind.header_length(), HEADER_LEN as i32)?;
         mark.set32(kind.error_buffer_length(), error_buffer_length)?;
         mark.set_owner(owner)?;
@@ -81,7 +81,7 @@ impl MarkFile {
         kind: Kind,
         activation: Activation,
     ) -> Result<Self, MarkFileError> {
-        let mark = Self::over(MarkFields::open(region, kind)?)?;
+        let mark = Self::over(MarkFileReader::open(region, kind)?)?;
         let version = mark.version.load_volatile();
         if !kind.takes_over(version) {
             return Err(MarkFileError::Version { version, kind });
@@ -167,8 +167,7 @@ impl MarkFile {
     /// # Errors
     /// [`OutOfRegion`] when the file is too short for it.
     pub fn set32(&self, field: Field32, value: i32) -> Result<(), OutOfRegion> {
-        let word = self.words.region.word32(self.words.block + field.0)?;
-        word.store_release(value);
+        self.words.word32(field)?.store_release(value);
         Ok(())
     }
 
@@ -177,8 +176,7 @@ impl MarkFile {
     /// # Errors
     /// [`OutOfRegion`] if the file is too short for the field.
     pub fn set64(&self, field: Field64, value: i64) -> Result<(), OutOfRegion> {
-        let word = self.words.region.word64(self.words.block + field.0)?;
-        word.store_release(value);
+        self.words.word64(field)?.store_release(value);
         Ok(())
     }
 
@@ -187,8 +185,7 @@ impl MarkFile {
     /// # Errors
     /// [`OutOfRegion`] if the file is too short for the field.
     pub fn get32(&self, field: Field32) -> Result<i32, OutOfRegion> {
-        let word = self.words.region.word32(self.words.block + field.0)?;
-        Ok(word.load_acquire())
+        Ok(self.words.word32(field)?.load_acquire())
     }
 
     /// Loads a 64-bit field of the header, such as one left by the previous owner.
@@ -196,8 +193,7 @@ impl MarkFile {
     /// # Errors
     /// [`OutOfRegion`] if the file is too short for the field.
     pub(crate) fn get64(&self, field: Field64) -> Result<i64, OutOfRegion> {
-        let word = self.words.region.word64(self.words.block + field.0)?;
-        Ok(word.load_acquire())
+        Ok(self.words.word64(field)?.load_acquire())
     }
 
     /// The version the file has now.
@@ -208,12 +204,12 @@ impl MarkFile {
     /// Returns the file's region. The variable data starts at
     /// [`super::layout::VARIABLE_DATA_OFFSET`], or 8 bytes earlier in the legacy layout.
     pub fn region(&self) -> &Region {
-        &self.words.region
+        self.words.region()
     }
 
     /// Returns whether the file has the legacy layout, without an SBE header.
     pub fn is_legacy(&self) -> bool {
-        self.words.block == 0
+        self.words.is_legacy()
     }
 
     /// The part of the file that the error log fills, if the header names one inside the file.
@@ -221,10 +217,10 @@ impl MarkFile {
         self.words.error_log()
     }
 
-    fn over(words: MarkFields) -> Result<Self, OutOfRegion> {
+    fn over(words: MarkFileReader) -> Result<Self, OutOfRegion> {
         Ok(Self {
-            version: words.region.word32(words.block + VERSION.0)?,
-            activity: words.region.word64(words.block + ACTIVITY_TIMESTAMP.0)?,
+            version: words.word32(VERSION)?,
+            activity: words.word64(ACTIVITY_TIMESTAMP)?,
             beats: None,
             words,
         })

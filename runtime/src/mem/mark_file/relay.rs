@@ -7,7 +7,7 @@
 
 use std::io;
 
-use super::MarkFields;
+use super::MarkFileReader;
 use crate::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
@@ -25,7 +25,7 @@ pub struct MarkRelay {
     from: Word64,
     to: Word64,
     copied: i64,
-    file: MarkFields,
+    file: MarkFileReader,
     /// The activity timestamp that was last written out, if the file is not memory-mapped.
     written: Option<i64>,
     /// Whether the last write failed. Only the first of consecutive failures is reported.
@@ -47,7 +47,7 @@ struct MarkWriteError(#[source] io::Error);
 pub(super) struct MarkHeartbeat(pub(super) Word64);
 
 impl MarkRelay {
-    pub(super) fn new(from: Word64, to: Word64, file: MarkFields) -> Self {
+    pub(super) fn new(from: Word64, to: Word64, file: MarkFileReader) -> Self {
         Self {
             copied: from.load_acquire(),
             from,
@@ -142,7 +142,7 @@ mod tests {
     use crate::{
         mem::{
             dir_lock::Owner,
-            mark_file::{MarkFile, MarkFileReader, Readiness},
+            mark_file::{MarkFile, Readiness},
             names::{FileRegions, RegionSource as _, create_copy},
             region::Region,
         },
@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn heartbeats_are_relayed_to_the_file_until_its_owner_terminates() {
         let (from, to) = (Word64::alone(0), Word64::alone(5));
-        let file = MarkFields::open(Region::heap(64), Kind::Archive).unwrap();
+        let file = MarkFileReader::open(Region::heap(64), Kind::Archive).unwrap();
         let mut relay = MarkRelay::new(from.clone(), to.clone(), file);
         let mut after = |beat| {
             from.store_release(beat);
