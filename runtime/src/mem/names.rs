@@ -22,7 +22,7 @@ use crate::io::{
     blocking::unlink,
     permissions::{
         FILE_MODE, file_owner,
-        file_refusals::{explaining, explaining_entry},
+        file_refusals::{directory_of, explaining, explaining_entry},
     },
 };
 
@@ -150,12 +150,7 @@ pub struct FileRegions;
 
 impl RegionSource for FileRegions {
     fn open(&self, path: &Path) -> io::Result<Region> {
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .open(path)
-            .map_err(explaining(path))?;
-        refuse_empty(&file.metadata()?)?;
+        let (file, _) = open_to_map(path, true)?;
         Ok(Region::mapped(MmapRaw::map_raw(&file)?))
     }
 
@@ -175,10 +170,7 @@ impl RegionSource for FileRegions {
     }
 
     fn create_own(&self, path: &Path, len: usize) -> io::Result<Region> {
-        let directory = match path.parent() {
-            Some(parent) if parent != Path::new("") => parent,
-            _ => Path::new("."),
-        };
+        let directory = directory_of(path);
         if !copies_on_write(directory).map_err(explaining(directory))? {
             return replace(path, |staging| {
                 create_at(staging, len, Pages::Populated, file_owner::create_new)
@@ -206,11 +198,7 @@ struct ReadOnlyFileRegions;
 
 impl RegionSource for ReadOnlyFileRegions {
     fn open(&self, path: &Path) -> io::Result<Region> {
-        let file = OpenOptions::new()
-            .read(true)
-            .open(path)
-            .map_err(explaining(path))?;
-        refuse_empty(&file.metadata()?)?;
+        let (file, _) = open_to_map(path, false)?;
         let map = MmapOptions::new().map_raw_read_only(&file)?;
         Ok(Region::mapped(map))
     }
@@ -224,9 +212,13 @@ impl RegionSource for ReadOnlyFileRegions {
     }
 }
 
-fn refuse_empty(found: &fs::Metadata) -> io::Result<()> {
-    if found.len() > 0 {
-        return Ok(());
+/// Opens a file, and returns it with its length, unless it is empty.
+fn open_to_map(path: &Path, is_writable: bool) -> io::Result<(File, u64)> {
+    let file = OpenOptions::new().read(true).write(is_writable).open(path);
+    let file = file.map_err(explaining(path))?;
+    let len = file.metadata()?.len();
+    if len > 0 {
+        return Ok((file, len));
     }
     let why = "the file is empty, so it can't be mapped";
     Err(io::Error::new(io::ErrorKind::InvalidData, why))
@@ -235,8 +227,10 @@ fn refuse_empty(found: &fs::Metadata) -> io::Result<()> {
 /// Creates the file under a temporary name and renames it. No process can then open it at length 0,
 /// and other processes' mappings of the old file stay intact.
 fn replace(path: &Path, create: impl FnOnce(&Path) -> io::Result<Region>) -> io::Result<Region> {
-    let staging = staging_name(path);
-    let made = create(&staging).and_then(|region| fs::rename(&staging, path).map(|()| region));
+    let mut staging = path.as_os_str().to_owned();
+    staging.push(".new");
+    let made =
+        create(staging.as_ref()).and_then(|region| fs::rename(&staging, path).map(|()| region));
     if made.is_err() {
         // Ignore a failure to remove the temporary file, which may not exist. The original error is
         // the one to report.
@@ -259,14 +253,8 @@ fn create_new(path: &Path, create: Create) -> io::Result<File> {
 }
 
 pub(super) fn open_copy(path: &Path) -> io::Result<Region> {
-    let file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open(path)
-        .map_err(explaining(path))?;
-    let found = file.metadata()?;
-    refuse_empty(&found)?;
-    let len = usize::try_from(found.len()).map_err(|_| io::ErrorKind::FileTooLarge)?;
+    let (file, len) = open_to_map(path, true)?;
+    let len = usize::try_from(len).map_err(|_| io::ErrorKind::FileTooLarge)?;
     Region::copy_of(file, len)
 }
 
@@ -292,12 +280,6 @@ fn create_at(path: &Path, len: usize, pages: Pages, create: Create) -> io::Resul
         }
     }
     Ok(region)
-}
-
-fn staging_name(path: &Path) -> std::path::PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".new");
-    name.into()
 }
 
 #[cfg(test)]
