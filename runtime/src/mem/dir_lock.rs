@@ -5,10 +5,10 @@
 //! in mark files and in the `CnC` file decide whether a directory is in use.
 
 use std::{
-    fs::{self, OpenOptions},
+    fs::{self, OpenOptions, TryLockError},
     io, iter,
     os::{
-        fd::{AsRawFd, OwnedFd},
+        fd::AsRawFd,
         unix::fs::{FileExt, MetadataExt},
     },
     path::{Path, PathBuf},
@@ -75,7 +75,8 @@ impl FromIterator<Owner> for Predecessors {
 /// A directory's lock, held until dropped, or until the process ends.
 #[derive(Debug)]
 pub struct DirectoryLock {
-    file: OwnedFd,
+    #[expect(clippy::disallowed_types, reason = "start-up code opens real files")]
+    file: fs::File,
     path: PathBuf,
     previous: Predecessors,
     /// The size of a page, if the file is on hugetlbfs.
@@ -116,9 +117,9 @@ impl DirectoryLock {
             let mut options = OpenOptions::new();
             options.read(true).write(true);
             let file = open_or_create(&options, &path).map_err(failed)?;
-            if let Err(source) = lock(file.as_raw_fd()) {
+            if let Err(error) = file.try_lock() {
                 let holder = read(&file).map_err(failed)?.iter().next();
-                return Err(refusal(path, source, holder));
+                return Err(refusal(path, error, holder));
             }
             // The previous holder may have deleted the file between our open and lock, in which
             // case the path no longer refers to the locked file.
@@ -146,7 +147,7 @@ impl DirectoryLock {
             written.map_err(failed)?;
             return Ok(Self {
                 previous,
-                file: file.into(),
+                file,
                 path,
                 huge_page,
             });
@@ -170,9 +171,8 @@ impl DirectoryLock {
             let _ = store(&self.file, LINE_LEN, &[0; (LINES - 1) * LINE_LEN]);
             return;
         }
-        // SAFETY: a system call on an open descriptor, without pointers. If it fails, the previous
-        // owners' lines stay in the file.
-        unsafe { libc::ftruncate(self.file.as_raw_fd(), LINE_LEN as libc::off_t) };
+        // If this fails, the previous owners' lines stay in the file.
+        let _ = self.file.set_len(LINE_LEN as u64);
     }
 
     /// The lock file.
@@ -185,23 +185,16 @@ impl Drop for DirectoryLock {
     /// Unlocks explicitly. Closing is not enough, because a child process that another thread is
     /// spawning has a copy of the descriptor.
     fn drop(&mut self) {
-        // SAFETY: a system call on an open descriptor, without pointers. If it fails, the lock is
-        // released when the last copy of the descriptor is closed.
-        unsafe { libc::flock(self.file.as_raw_fd(), libc::LOCK_UN) };
+        // If this fails, the lock is released when the last copy of the descriptor is closed.
+        let _ = self.file.unlock();
     }
 }
 
-fn lock(file: i32) -> io::Result<()> {
-    // SAFETY: no memory is passed; a descriptor that was not open would be an error.
-    if unsafe { libc::flock(file, libc::LOCK_EX | libc::LOCK_NB) } == 0 {
-        return Ok(());
-    }
-    Err(io::Error::last_os_error())
-}
-
-fn refusal(path: PathBuf, source: io::Error, holder: Option<Owner>) -> LockError {
+fn refusal(path: PathBuf, error: TryLockError, holder: Option<Owner>) -> LockError {
+    let TryLockError::Error(source) = error else {
+        return LockError::Held { path, holder };
+    };
     match source.raw_os_error() {
-        Some(libc::EWOULDBLOCK) => LockError::Held { path, holder },
         Some(libc::ENOLCK | libc::EOPNOTSUPP | libc::ENOSYS | libc::EINVAL) => {
             LockError::Unsupported { path, source }
         }
