@@ -25,8 +25,8 @@ use crate::{
     halt::Halt,
 };
 
-/// The signals that ask a process to end.
-const SIGNALS: [i32; 3] = [SIGINT, SIGTERM, SIGHUP];
+/// The signals that ask a process to end, and their names.
+const SIGNALS: [(i32, &str); 3] = [(SIGINT, "SIGINT"), (SIGTERM, "SIGTERM"), (SIGHUP, "SIGHUP")];
 
 /// A record of SIGINT, SIGTERM and SIGHUP, for a program that polls for them.
 ///
@@ -54,12 +54,8 @@ impl Signals {
     /// Returns the name of the most recent signal, if any has arrived.
     pub fn raised(&self) -> Option<&'static str> {
         // Relaxed: the number publishes no other data.
-        match i32::try_from(self.raised.load(Ordering::Relaxed)) {
-            Ok(SIGINT) => Some("SIGINT"),
-            Ok(SIGTERM) => Some("SIGTERM"),
-            Ok(SIGHUP) => Some("SIGHUP"),
-            _ => None,
-        }
+        let raised = i32::try_from(self.raised.load(Ordering::Relaxed)).ok()?;
+        SIGNALS.iter().find(|it| it.0 == raised).map(|it| it.1)
     }
 
     fn register(&self, signal: i32) -> io::Result<()> {
@@ -128,19 +124,15 @@ fn exit_on_repeated_signal(first_ns: &AtomicI64) {
 /// Returns the number of a signal that is named in a stop reason. `aeronmd` uses this number as its
 /// exit status (spec 04 §3.3).
 pub fn signal_number(name: &str) -> Option<u8> {
-    match name {
-        "SIGINT" => u8::try_from(SIGINT).ok(),
-        "SIGTERM" => u8::try_from(SIGTERM).ok(),
-        "SIGHUP" => u8::try_from(SIGHUP).ok(),
-        _ => None,
-    }
+    let (number, _) = SIGNALS.iter().find(|it| it.1 == name)?;
+    u8::try_from(*number).ok()
 }
 
 /// Returns the signals to handle. SIGINT is included even if it was ignored, because shells ignore
 /// it by default in a script's background jobs, and an explicit SIGINT should still stop such a
 /// job.
 fn taken_over() -> impl Iterator<Item = i32> {
-    let signals = SIGNALS.into_iter();
+    let signals = SIGNALS.into_iter().map(|(number, _)| number);
     signals.filter(|signal| *signal != SIGHUP || !is_ignored(SIGHUP))
 }
 
