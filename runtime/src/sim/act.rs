@@ -91,7 +91,26 @@ pub enum SimAction<'a> {
 impl SimAction<'_> {
     /// Applies the action now.
     pub fn apply(self, simulation: &mut Simulation) {
-        simulation.apply(self);
+        simulation.world.with(|world| match self {
+            Self::Audit(audits) => world.audits = audits,
+            Self::LimitRefusals(limits) => world.network.limit_refusals(limits),
+            Self::LimitDatagrams(from, to, longest) => {
+                world.network.limit_datagrams(from, to, longest);
+            }
+            Self::StallThread(process, thread, ns) => {
+                let until_ns = world.now_ns.saturating_add(ns);
+                world.process_mut(process).stalled_thread = (thread, until_ns);
+            }
+            Self::KeepHeartbeats(host, agent) => agent.beat_all(world.now_of(host)),
+            Self::Depend(process, on) => world.process_mut(process).depends_on = Some(on),
+            Self::FailWrites(host, path) => {
+                if let Ok(file) = world.host_mut(host).tree.file(path) {
+                    file.with(|inode| inode.fails_writes = true);
+                }
+            }
+            Self::MendWrites(host) => world.host_mut(host).tree.mend_writes(),
+            Self::WriteBack(host) => world.host_mut(host).tree.write_back(),
+        });
     }
 }
 
@@ -116,6 +135,10 @@ impl FileDamage<'_> {
         path: &Path,
         at: u64,
     ) -> io::Result<()> {
-        simulation.damage(host, path, at, self)
+        simulation.disk(host).file(path)?.with(|inode| match self {
+            Self::Bytes(bytes) => inode.write_through(at, bytes),
+            Self::Unreadable => inode.make_unreadable(at),
+        });
+        Ok(())
     }
 }

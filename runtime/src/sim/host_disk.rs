@@ -1,14 +1,17 @@
-//! The blocking `Disk` interface to a simulated host's files, for start-up code. Its calls take no
-//! virtual time.
+//! The blocking interfaces to a simulated host's durable files (`Disk`) and to its shared memory
+//! (`RegionSource`). Their calls take no virtual time.
 
 use std::{io, ops::Range, path::Path};
 
 use super::{
     HostId,
-    disk::{Moment, SimFile, Tree},
+    disk::{Inode, Moment, SimFile, Tree},
     world::World,
 };
-use crate::io::{Disk, Entry, IoFailure, Opening};
+use crate::{
+    io::{Disk, Entry, IoFailure, Opening},
+    mem::{Pages, Region, RegionSource},
+};
 
 /// A simulated host's disk as a starting process sees it, including the effects of an earlier kill
 /// or power failure.
@@ -22,7 +25,10 @@ impl HostDisk {
         Self { world, host }
     }
 
-    fn with<R>(&self, use_it: impl FnOnce(&mut Tree) -> Result<R, IoFailure>) -> io::Result<R> {
+    pub(super) fn with<R>(
+        &self,
+        use_it: impl FnOnce(&mut Tree) -> Result<R, IoFailure>,
+    ) -> io::Result<R> {
         let done = self
             .world
             .with(|world| use_it(&mut world.host_mut(self.host).tree));
@@ -34,16 +40,15 @@ impl HostDisk {
             .with(|world| world.host(self.host).tree.moment(world.now_ns))
     }
 
-    fn file(&self, path: &Path) -> io::Result<SimFile> {
-        self.with(|tree| tree.open_file(path, Opening::Existing, 0))
+    pub(super) fn file(&self, path: &Path) -> io::Result<SimFile> {
+        self.with(|tree| tree.file(path))
     }
 }
 
 impl Disk for HostDisk {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         Ok(self.file(path)?.with(|inode| {
-            let mut bytes = vec![0; usize::try_from(inode.len()).unwrap_or(usize::MAX)];
-            inode.read(0, &mut bytes);
+            let bytes = inode.bytes();
             inode.check_read(0, bytes.len()).map(|()| bytes)
         })?)
     }
@@ -92,10 +97,7 @@ impl Disk for HostDisk {
     }
 
     fn sync(&mut self, path: &Path) -> io::Result<()> {
-        self.file(path)?.with(|inode| {
-            let (dirty, len) = (inode.dirty(), inode.len());
-            inode.synced(&dirty, len);
-        });
+        self.file(path)?.with(Inode::sync);
         Ok(())
     }
 
@@ -104,10 +106,7 @@ impl Disk for HostDisk {
     }
 
     fn remove(&mut self, path: &Path) -> io::Result<()> {
-        match self.with(|tree| tree.unlink(path)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        }
+        self.with(|tree| tree.remove(path))
     }
 
     fn overwrites_in_place(&self, _directory: &Path) -> bool {
@@ -129,5 +128,24 @@ impl Disk for HostDisk {
     fn page_cache_id(&self, _directory: &Path) -> io::Result<u128> {
         let losses = self.world.with(|world| world.host(self.host).boots);
         Ok(!(u128::from(self.host.0) << 64 | u128::from(losses)))
+    }
+}
+
+/// Shared-memory files are heap blocks. They outlive the process that created them, as in
+/// `/dev/shm`.
+impl RegionSource for HostDisk {
+    fn open(&self, path: &Path) -> io::Result<Region> {
+        self.with(|tree| tree.open_shared(path))
+    }
+
+    fn create(&self, path: &Path, len: usize, _pages: Pages) -> io::Result<Region> {
+        let created = self
+            .world
+            .with(|world| world.create_shared(self.host, path, len));
+        created.map_err(io::Error::from)
+    }
+
+    fn unlink(&self, path: &Path) -> io::Result<()> {
+        self.with(|tree| tree.unlink(path))
     }
 }

@@ -24,7 +24,6 @@ mod disk;
 mod hash;
 mod host_disk;
 mod invariants;
-mod names;
 mod network;
 mod numbered;
 mod one_thread;

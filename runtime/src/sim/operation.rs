@@ -1,11 +1,11 @@
 //! In-flight operations in the simulator: their effect when they complete, and the effect that
 //! remains if their process is killed first.
 
-use std::{io, net::IpAddr, ops::Range, path::Path};
+use std::{net::IpAddr, ops::Range, path::Path};
 
 use super::{
     HostId, ProcessId,
-    disk::{Inode, PAGE_BYTES, SimFile},
+    disk::{Inode, PAGE_BYTES, SECTOR_BYTES, SimFile},
     errno,
     random::happens,
     world::WorldState,
@@ -77,9 +77,6 @@ impl Work {
         matches!(self, Self::BlockingOp(BlockingOp::Resolve { .. }))
     }
 }
-
-/// The size of a sector, which a device writes atomically.
-const SECTOR_BYTES: usize = 512;
 
 impl WorldState {
     /// Returns whether `operation` is a bind to an address in use that should be retried, as the
@@ -291,10 +288,7 @@ impl WorldState {
             BlockingOp::Rename { from, to } => {
                 self.host_mut(host).tree.rename(&from, &to).map(done)
             }
-            BlockingOp::Unlink { path } => match self.host_mut(host).tree.unlink(&path) {
-                Err(failure) if failure.kind() != io::ErrorKind::NotFound => Err(failure),
-                _ => Ok(Outcome::Done),
-            },
+            BlockingOp::Unlink { path } => self.host_mut(host).tree.remove(&path).map(done),
             BlockingOp::CreateDirectory { path } => {
                 self.host_mut(host).tree.create_directory(&path).map(done)
             }
@@ -358,11 +352,11 @@ impl WorldState {
         let now_ns = self.now_ns;
         let tree = &mut self.host_mut(host).tree;
         let moment = tree.moment(now_ns);
-        let file = tree.open_file(path, Opening::Existing, 0)?;
+        let file = tree.file(path)?;
         file.with(|inode| {
             inode.zero_from(at, moment);
             if durability == Durability::OnDisk {
-                inode.synced(&inode.dirty(), inode.len());
+                inode.sync();
             }
         });
         Ok(())

@@ -4,8 +4,8 @@
 use std::sync::{Arc, Weak};
 
 use super::{
-    HostId, ProcessId, backend::SimBackend, host_disk::HostDisk, names::HostRegions,
-    one_thread::OneThread, schedule::Schedule, secrets::ProcessSecrets, world::World,
+    HostId, ProcessId, backend::SimBackend, host_disk::HostDisk, one_thread::OneThread,
+    schedule::Schedule, secrets::ProcessSecrets, world::World,
 };
 use crate::{
     clock::Now,
@@ -98,7 +98,7 @@ impl Place {
     /// Returns the source of the host's shared-memory files, with which start-up code can create
     /// them.
     pub fn name_source(&self) -> Arc<dyn RegionSource> {
-        Arc::new(HostRegions::new(self.world.clone(), self.host))
+        Arc::new(HostDisk::new(self.world.clone(), self.host))
     }
 
     /// Returns access to the durable files of the process's host, for start-up code.

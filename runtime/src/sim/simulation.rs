@@ -13,8 +13,8 @@ use super::{
     act::Act,
     agenda::Event,
     disk::DiskFaults,
+    host_disk::HostDisk,
     invariants::Counted,
-    names::HostRegions,
     network::{CutBug, Wire},
     one_thread::OneThread,
     place::Place,
@@ -27,9 +27,8 @@ use super::{
 use crate::{
     clock::Now,
     invoker::Invoker,
-    io::{Entry, IoFailure, Opening},
+    io::{Entry, Opening},
     mem::RegionMapper,
-    sim::{FileDamage, SimAction},
 };
 
 /// A deterministic simulation of hosts and processes, driven by its owner.
@@ -42,7 +41,7 @@ use crate::{
 /// A simulation and everything that it hands out (each `Place`, backend and region mapper) may be
 /// used only on the thread that created it. Separate simulations share no state.
 pub struct Simulation {
-    world: World,
+    pub(super) world: World,
     schedule: Arc<OneThread<Schedule>>,
     seed: u64,
     _counted: Counted,
@@ -182,7 +181,7 @@ impl Simulation {
     /// Applies an external action immediately.
     pub fn act(&mut self, act: Act) {
         self.world.with(|world| act.apply(world));
-        self.sweep();
+        schedule::sweep(&self.world, &self.schedule);
     }
 
     /// Schedules an external action `after_ns` from now. It is applied even while a callback idles.
@@ -255,33 +254,6 @@ impl Simulation {
         });
     }
 
-    pub(crate) fn apply(&mut self, action: SimAction<'_>) {
-        self.world.with(|world| match action {
-            SimAction::Audit(audits) => world.audits = audits,
-            SimAction::LimitRefusals(limits) => world.network.limit_refusals(limits),
-            SimAction::LimitDatagrams(from, to, longest) => {
-                world.network.limit_datagrams(from, to, longest);
-            }
-            SimAction::StallThread(process, thread, ns) => {
-                let until_ns = world.now_ns.saturating_add(ns);
-                world.process_mut(process).stalled_thread = (thread, until_ns);
-            }
-            SimAction::KeepHeartbeats(host, agent) => agent.beat_all(world.now_of(host)),
-            SimAction::Depend(process, on) => world.process_mut(process).depends_on = Some(on),
-            SimAction::FailWrites(host, path) => {
-                if let Ok(file) = world
-                    .host_mut(host)
-                    .tree
-                    .open_file(path, Opening::Existing, 0)
-                {
-                    file.with(|inode| inode.fails_writes = true);
-                }
-            }
-            SimAction::MendWrites(host) => world.host_mut(host).tree.mend_writes(),
-            SimAction::WriteBack(host) => world.host_mut(host).tree.write_back(),
-        });
-    }
-
     /// Gives the socket with this address a refusal that no datagram has caused.
     pub fn forge_refusal(&mut self, socket: SocketAddr) {
         self.world.with(|world| {
@@ -319,7 +291,7 @@ impl Simulation {
 
     /// Shared memory of a host, for start-up code and checkers.
     pub fn names(&self, host: HostId) -> RegionMapper {
-        RegionMapper::new(Arc::new(HostRegions::new(self.world.clone(), host)))
+        RegionMapper::new(Arc::new(self.disk(host)))
     }
 
     /// Makes the threads behave like ones that never spin, and so have no brief cycles.
@@ -339,10 +311,7 @@ impl Simulation {
     /// # Errors
     /// The error that Linux would return.
     pub fn create_directory(&mut self, host: HostId, path: &Path) -> io::Result<()> {
-        let created = self
-            .world
-            .with(|world| world.host_mut(host).tree.create_directory(path));
-        created.map_err(io::Error::from)
+        self.disk(host).with(|tree| tree.create_directory(path))
     }
 
     /// The bytes of a durable file as processes see them now, for start-up code and checkers.
@@ -350,16 +319,7 @@ impl Simulation {
     /// # Errors
     /// The error that Linux would return.
     pub fn read_file(&self, host: HostId, path: &Path) -> io::Result<Vec<u8>> {
-        let read = self.world.with(|world| {
-            let tree = &mut world.host_mut(host).tree;
-            let file = tree.open_file(path, Opening::Existing, 0)?;
-            Ok(file.with(|inode| {
-                let mut bytes = vec![0; usize::try_from(inode.len()).unwrap_or(usize::MAX)];
-                inode.read(0, &mut bytes);
-                bytes
-            }))
-        });
-        read.map_err(|failure: IoFailure| failure.into())
+        Ok(self.disk(host).file(path)?.with(|inode| inode.bytes()))
     }
 
     /// Replaces a durable file with `bytes`. Both the directory entry and the content are synced,
@@ -368,37 +328,12 @@ impl Simulation {
     /// # Errors
     /// The error that Linux would return.
     pub fn write_file(&mut self, host: HostId, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        let written = self.world.with(|world| {
-            let tree = &mut world.host_mut(host).tree;
-            match tree.unlink(path) {
-                Err(failure) if failure.errno != libc::ENOENT => return Err(failure),
-                _ => {}
-            }
+        self.disk(host).with(|tree| {
+            tree.remove(path)?;
             let file = tree.open_file(path, Opening::New { len: 0 }, 0)?;
             file.with(|inode| inode.write_through(0, bytes));
             Ok(())
-        });
-        written.map_err(io::Error::from)
-    }
-
-    pub(crate) fn damage(
-        &mut self,
-        host: HostId,
-        path: &Path,
-        at: u64,
-        damage: FileDamage<'_>,
-    ) -> io::Result<()> {
-        let file = self.world.with(|world| {
-            world
-                .host_mut(host)
-                .tree
-                .open_file(path, Opening::Existing, 0)
-        })?;
-        file.with(|inode| match damage {
-            FileDamage::Bytes(bytes) => inode.write_through(at, bytes),
-            FileDamage::Unreadable => inode.make_unreadable(at),
-        });
-        Ok(())
+        })
     }
 
     /// Removes a file from a host.
@@ -406,10 +341,7 @@ impl Simulation {
     /// # Errors
     /// The error that Linux would return.
     pub fn remove_file(&mut self, host: HostId, path: &Path) -> io::Result<()> {
-        let removed = self
-            .world
-            .with(|world| world.host_mut(host).tree.unlink(path));
-        removed.map_err(io::Error::from)
+        self.disk(host).with(|tree| tree.unlink(path))
     }
 
     /// Lists a directory of a host, sorted by name.
@@ -417,8 +349,11 @@ impl Simulation {
     /// # Errors
     /// The error that Linux would return.
     pub fn list(&self, host: HostId, path: &Path) -> io::Result<Vec<Entry>> {
-        let listed = self.world.with(|world| world.host(host).tree.list(path));
-        listed.map_err(io::Error::from)
+        self.disk(host).with(|tree| tree.list(path))
+    }
+
+    pub(super) fn disk(&self, host: HostId) -> HostDisk {
+        HostDisk::new(self.world.clone(), host)
     }
 
     fn round(&mut self, until_ns: u64) {
@@ -427,10 +362,6 @@ impl Simulation {
             .with(|world| until_ns.saturating_add(world.settings.stall_timeout_ns));
         self.schedule.with(|schedule| schedule.set_limit(limit));
         schedule::step(&self.world, &self.schedule, until_ns);
-    }
-
-    fn sweep(&mut self) {
-        schedule::sweep(&self.world, &self.schedule);
     }
 
     fn not_reached(&self, within_ns: u64) -> NotReached {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Range, rc::Rc};
 /// The size of a page, in bytes.
 pub(in crate::sim) const PAGE_BYTES: usize = 4096;
 /// The size of a sector, which a device writes atomically.
-pub(super) const SECTOR_BYTES: usize = 512;
+pub(in crate::sim) const SECTOR_BYTES: usize = 512;
 
 pub(super) type Page = [u8; PAGE_BYTES];
 

@@ -88,6 +88,13 @@ impl Inode {
         self.seen.read(at, into)
     }
 
+    /// Returns all bytes, as processes see them.
+    pub(in crate::sim) fn bytes(&self) -> Vec<u8> {
+        let mut bytes = vec![0; usize::try_from(self.len()).unwrap_or(usize::MAX)];
+        self.read(0, &mut bytes);
+        bytes
+    }
+
     /// Makes the page that contains offset `at` unreadable.
     pub(in crate::sim) fn make_unreadable(&mut self, at: u64) {
         self.unreadable.insert(at / PAGE_BYTES as u64);
@@ -175,6 +182,11 @@ impl Inode {
             self.write_back(*page);
         }
         self.synced.len = self.synced.len.max(len);
+    }
+
+    /// Makes all pages and the length durable at once.
+    pub(in crate::sim) fn sync(&mut self) {
+        self.synced(&self.dirty(), self.len());
     }
 
     /// Models a failed fsync by marking `pages` clean without writing them to the device.

@@ -9,7 +9,7 @@ mod tree;
 pub use self::faults::DiskFaults;
 pub(crate) use self::inode::SimFile;
 pub(super) use self::{
-    content::PAGE_BYTES,
+    content::{PAGE_BYTES, SECTOR_BYTES},
     faults::{Device, Moment},
     inode::Inode,
     tree::Tree,

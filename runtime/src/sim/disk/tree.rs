@@ -107,6 +107,11 @@ impl Tree {
         }
     }
 
+    /// Opens a durable file that exists.
+    pub(in crate::sim) fn file(&mut self, path: &Path) -> Result<SimFile, IoFailure> {
+        self.open_file(path, Opening::Existing, 0)
+    }
+
     /// Renames a file, replacing any target that is not a directory, and syncs the directory.
     pub(in crate::sim) fn rename(&mut self, from: &Path, to: &Path) -> Result<(), IoFailure> {
         self.must_have_directory(to)?;
@@ -131,6 +136,14 @@ impl Tree {
                 self.nodes.remove(path);
                 Ok(())
             }
+        }
+    }
+
+    /// Like `unlink`, but a missing file is not an error.
+    pub(in crate::sim) fn remove(&mut self, path: &Path) -> Result<(), IoFailure> {
+        match self.unlink(path) {
+            Err(failure) if failure.errno == libc::ENOENT => Ok(()),
+            removed => removed,
         }
     }
 
@@ -189,7 +202,7 @@ impl Tree {
             .map(|(name, file)| (name.clone(), file.clone()))
             .collect();
         for file in self.synced.values() {
-            file.with(|inode| inode.synced(&inode.dirty(), inode.len()));
+            file.with(Inode::sync);
         }
     }
 
