@@ -43,6 +43,22 @@ impl SocketSource {
 }
 
 impl SocketToken {
+    /// Wraps a socket that has just been bound, with the options that it was granted.
+    pub(crate) const fn new(
+        source: SocketSource,
+        local: SocketAddr,
+        options: SocketOptions,
+    ) -> Self {
+        Self {
+            source,
+            local,
+            options,
+            times_arrivals: false,
+            is_offloaded: true,
+            reports_refusals: false,
+        }
+    }
+
     /// Enables kernel receive timestamps (`SO_TIMESTAMPNS`) once the socket is adopted. The agent
     /// reads them with [`Completions::timed_runs`](super::Completions::timed_runs).
     pub fn time_arrivals(&mut self) {

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     io::{
-        BlockingOp, Durability, FileAccess, FileToken, IoFailure, Opening, Outcome, SocketToken,
-        Ticket, blocking::ADDRESS_IN_USE_NS, files::FileSource, socket::SocketSource,
+        BlockingOp, Durability, FileAccess, FileToken, IoFailure, Opening, Outcome, Ticket,
+        blocking::ADDRESS_IN_USE_NS, files::FileSource,
     },
     mem::Span,
 };
@@ -308,15 +308,8 @@ impl WorldState {
             BlockingOp::Bind { local, options } => {
                 let place = (host, process);
                 let rng = &mut self.random.network;
-                let (handle, local, options) = self.network.bind(place, local, &options, rng)?;
-                Ok(Outcome::Socket(SocketToken {
-                    source: SocketSource::Simulated(handle),
-                    local,
-                    options,
-                    times_arrivals: false,
-                    is_offloaded: true,
-                    reports_refusals: false,
-                }))
+                let token = self.network.bind(place, local, &options, rng)?;
+                Ok(Outcome::Socket(token))
             }
             BlockingOp::Resolve { host } => self.resolve(&host).map(Outcome::Addresses),
             BlockingOp::ListInterfaces => Ok(Outcome::Interfaces(self.network.interfaces_of(host))),

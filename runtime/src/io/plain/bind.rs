@@ -54,14 +54,8 @@ pub(crate) fn bind(local: SocketAddr, options: &SocketOptions) -> io::Result<Soc
         receive_buffer_bytes: granted(options.receive_buffer_bytes, socket.recv_buffer_size()?),
         ..options.clone()
     };
-    Ok(SocketToken {
-        source: SocketSource::Os(OwnedFd::from(socket)),
-        local,
-        options: granted,
-        times_arrivals: false,
-        is_offloaded: true,
-        reports_refusals: false,
-    })
+    let source = SocketSource::Os(OwnedFd::from(socket));
+    Ok(SocketToken::new(source, local, granted))
 }
 
 /// Returns the granted buffer size. Linux reports twice an explicitly set size, to allow for its

@@ -105,14 +105,8 @@ fn pipe(path: &Path) -> FileToken {
 }
 
 fn token(fd: OwnedFd) -> SocketToken {
-    SocketToken {
-        source: SocketSource::Os(fd),
-        local: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
-        options: SocketOptions::UNICAST,
-        times_arrivals: false,
-        is_offloaded: true,
-        reports_refusals: false,
-    }
+    let local = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    SocketToken::new(SocketSource::Os(fd), local, SocketOptions::UNICAST)
 }
 
 fn udp() -> SocketToken {

@@ -23,7 +23,7 @@ use super::{
     random::happens,
     settings::{Link, Settings, Sockets},
 };
-use crate::io::{InterfaceAddress, IoFailure, SocketOptions};
+use crate::io::{InterfaceAddress, IoFailure, SocketOptions, SocketToken, socket::SocketSource};
 
 /// The longest payload of a UDP datagram.
 const LONGEST_DATAGRAM: usize = 65_507;
@@ -214,7 +214,7 @@ impl Network {
         local: SocketAddr,
         options: &SocketOptions,
         rng: &mut Rng,
-    ) -> Result<(SocketHandle, SocketAddr, SocketOptions), IoFailure> {
+    ) -> Result<SocketToken, IoFailure> {
         let is_in_use = self.is_in_use(host, local, options);
         let ip = local.ip();
         let is_here =
@@ -242,7 +242,12 @@ impl Network {
         let source = options
             .connect
             .and_then(|to| self.source_ip(host, ip, to.ip()).ok());
-        Ok((handle, SocketAddr::new(source.unwrap_or(ip), port), granted))
+        let local = SocketAddr::new(source.unwrap_or(ip), port);
+        Ok(SocketToken::new(
+            SocketSource::Simulated(handle),
+            local,
+            granted,
+        ))
     }
 
     /// Returns whether another socket is already bound to the address.
