@@ -2,7 +2,7 @@
 //! datagrams keep arriving.
 
 /// The maximum number of receives from one socket per duty cycle.
-pub(super) const RECEIVES_PER_SOCKET: usize = 16;
+pub(crate) const RECEIVES_PER_SOCKET: usize = 16;
 
 /// The number of receives to attempt on a socket in one duty cycle. It starts at one, because a
 /// receive that finds no datagram has a cost too.

@@ -15,7 +15,7 @@
 mod agent_io;
 pub(crate) mod backend;
 pub mod blocking;
-mod burst;
+pub(crate) mod burst;
 mod busy_poll;
 mod choose;
 pub(crate) mod completions;
@@ -31,7 +31,7 @@ pub mod queues;
 mod secrets;
 pub mod setup;
 pub(crate) mod socket;
-mod table;
+pub(crate) mod table;
 mod ticket;
 pub mod uring;
 pub(crate) mod watches;

@@ -56,7 +56,7 @@ impl Slots {
 }
 
 /// Stores `value` in a backend's table that is indexed by slot, which grows as needed.
-pub(super) fn put<T>(table: &mut Vec<Option<T>>, slot: u16, value: T) {
+pub(crate) fn put<T>(table: &mut Vec<Option<T>>, slot: u16, value: T) {
     let at = usize::from(slot);
     if table.len() <= at {
         table.resize_with(at + 1, || None);

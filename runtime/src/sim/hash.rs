@@ -23,13 +23,10 @@ impl Hash {
     /// Hashes the length of `bytes` and then their content.
     pub(super) fn bytes(&mut self, bytes: &[u8]) {
         self.word(bytes.len() as u64);
-        let mut words = bytes.chunks_exact(8);
-        for word in &mut words {
-            let mut eight = [0; 8];
-            eight.copy_from_slice(word);
-            self.word(u64::from_le_bytes(eight));
+        let (words, rest) = bytes.as_chunks();
+        for word in words {
+            self.word(u64::from_le_bytes(*word));
         }
-        let rest = words.remainder();
         if !rest.is_empty() {
             let mut eight = [0; 8];
             eight[..rest.len()].copy_from_slice(rest);

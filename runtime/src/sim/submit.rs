@@ -14,24 +14,25 @@ use super::{
     trace::Line,
     world::WorldState,
 };
-use crate::io::{
-    AgentId, BlockingOp, Durability, File, FileAccess, FileToken, Interest, IoQueues, Outcome,
-    Socket, Ticket,
-    completions::Received,
-    files::{FileAction, FileOp, FileSource},
-    net::{NetOp, Payload, Send},
-    socket::SocketSource,
-    watches::WatchOp,
+use crate::{
+    io::{
+        AgentId, BlockingOp, Durability, File, FileAccess, FileToken, Interest, IoQueues, Outcome,
+        Socket, Ticket,
+        burst::RECEIVES_PER_SOCKET,
+        completions::Received,
+        files::{FileAction, FileOp, FileSource},
+        net::{NetOp, Payload, Send},
+        plain::net::RECEIVES_PER_AGENT,
+        socket::SocketSource,
+        table::put,
+        watches::WatchOp,
+    },
+    mem::Span,
 };
 
 /// The number of lookups that can run at once, as in a node with the default settings.
 const RESOLVERS: usize = 5;
-use crate::mem::Span;
 
-/// The maximum number of receives from one socket in one pass.
-const RECEIVES_PER_SOCKET: usize = 16;
-/// The maximum number of receives waiting in an agent's completion queue.
-const RECEIVES_PER_AGENT: usize = 64;
 /// The alignment of the offset, length and buffer address of a direct I/O operation.
 const DIRECT_ALIGNMENT: usize = 4096;
 
@@ -475,14 +476,6 @@ impl OpenFile {
             busy_until_ns: 0,
         }
     }
-}
-
-fn put<T>(table: &mut Vec<Option<T>>, slot: u16, open: T) {
-    let slot = usize::from(slot);
-    if table.len() <= slot {
-        table.resize_with(slot + 1, || None);
-    }
-    table[slot] = Some(open);
 }
 
 fn refused(number: i32) -> Work {

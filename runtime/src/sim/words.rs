@@ -39,13 +39,6 @@ pub(super) struct WatchedWords {
     words: Vec<(Word64, i64)>,
 }
 
-/// A watched word whose value has changed.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct WordChange {
-    pub(super) index: u64,
-    pub(super) value: i64,
-}
-
 impl WatchedWords {
     pub(super) fn new(region: &Region, words: Words) -> Result<Self, OutOfRegion> {
         let mut watched = Vec::with_capacity(words.count);
@@ -60,11 +53,12 @@ impl WatchedWords {
         })
     }
 
-    /// Calls `on_change` for every word that has changed since the last call.
+    /// Calls `on_change` with the index and the value of every word that has changed since the last
+    /// call.
     pub(super) fn look(
         &mut self,
         memory: &mut Option<Memory>,
-        mut on_change: impl FnMut(WordChange),
+        mut on_change: impl FnMut(u64, i64),
     ) {
         for (index, (word, before)) in self.words.iter_mut().enumerate() {
             // Relaxed: the whole simulation runs on this thread.
@@ -79,10 +73,7 @@ impl WatchedWords {
                     word.store_release(value);
                 }
                 *before = value;
-                on_change(WordChange {
-                    index: index as u64,
-                    value,
-                });
+                on_change(index as u64, value);
             }
         }
     }

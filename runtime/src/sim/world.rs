@@ -154,10 +154,6 @@ impl WorldState {
 
     pub(super) fn add_host(&mut self, name: &str, ips: &[IpAddr]) -> HostId {
         let id = HostId(u16::try_from(self.hosts.len()).expect("fewer than 65,536 hosts"));
-        for ip in ips {
-            self.network.add_address(*ip, id);
-        }
-        self.names.insert(name.to_owned(), ips.to_vec());
         let mut rng = self.random.named(name);
         self.hosts.push(Host {
             name: name.to_owned(),
@@ -169,6 +165,7 @@ impl WorldState {
             mono_base_ns: rng.i64(UPTIME_NS),
             epoch_base_ns: self.settings.epoch_ns,
         });
+        self.move_host(id, ips);
         id
     }
 
@@ -361,16 +358,15 @@ impl WorldState {
             .as_mut()
             .and_then(|watch| watch(host, path, &region));
         if let Some(words) = wanted {
-            self.watch_words(host, &path.display().to_string(), &region, words);
+            let (label, watched) = (
+                path.display().to_string(),
+                WatchedWords::new(&region, words),
+            );
+            let watched = watched.unwrap_or_else(|error| panic!("watching {label}: {error}"));
+            // This replaces the watch of an earlier file with that path.
+            self.watched.insert((host, label), watched);
         }
         Ok(region)
-    }
-
-    /// Watches words under a label, replacing any earlier watch with that label on the host.
-    pub(super) fn watch_words(&mut self, host: HostId, label: &str, region: &Region, words: Words) {
-        let watched = WatchedWords::new(region, words);
-        let watched = watched.unwrap_or_else(|error| panic!("watching {label}: {error}"));
-        self.watched.insert((host, label.to_owned()), watched);
     }
 
     /// Called before each duty cycle on `host`. If the host has changed, this traces the previous
@@ -429,19 +425,15 @@ impl WorldState {
             .range_mut(from..)
             .take_while(|((owner, _), _)| *owner == host)
         {
-            watched.look(&mut self.memory, |stored| {
+            watched.look(&mut self.memory, |index, value| {
                 let line = Line {
                     at_ns,
                     process: &hosts[usize::from(host.0)].name,
                     agent: None,
                     event: "store",
-                    detail: format_args!("{label}[{}] = {}", stored.index, stored.value),
+                    detail: format_args!("{label}[{index}] = {value}"),
                 };
-                trace.note(
-                    &line,
-                    &[stored.index, stored.value as u64],
-                    label.as_bytes(),
-                );
+                trace.note(&line, &[index, value as u64], label.as_bytes());
             });
         }
     }
@@ -504,12 +496,8 @@ impl WorldState {
         bytes: &[u8],
         is_blocking_op: bool,
     ) {
-        if let Some(numbers) = self
-            .threads
-            .get(thread)
-            .and_then(|thread| thread.knows(ticket).then(|| digest(&outcome)))
-        {
-            self.note_completion(thread, ticket, &numbers, bytes);
+        if self.threads.get(thread).is_some_and(|it| it.knows(ticket)) {
+            self.note_completion(thread, ticket, &digest(&outcome), bytes);
         }
         if let Some(thread) = self.threads.get_mut(thread) {
             thread.post(ticket, outcome, is_blocking_op);

@@ -20,8 +20,7 @@ impl Content {
     /// Writes bytes, and makes the content longer if they reach beyond its end.
     pub(super) fn write(&mut self, at: u64, bytes: &[u8]) {
         for (page, within, part) in parts(at, bytes.len()) {
-            let there = self.pages.entry(page);
-            let there = Rc::make_mut(there.or_insert_with(|| Rc::new([0; PAGE_BYTES])));
+            let there = self.page_mut(page);
             let source = &bytes[part];
             there[within..within + source.len()].copy_from_slice(source);
         }
