@@ -11,7 +11,7 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     cycle::Rng,
-    mem::counters::{AtomicCounter, CountersAccess as _},
+    mem::counters::AtomicCounter,
     sim::{DiskFaults, FileDamage, Settings, SimAction},
 };
 use taranis_transport::client::ExclusivePublication;
@@ -66,7 +66,7 @@ impl World {
         let found = counters
             .iter()
             .find(|it| it.type_id() == which as i32 && it.key().starts_with(&key));
-        counters.atomic(found?.id())
+        AtomicCounter::find(counters, found?.id())
     }
 
     /// Runs a scrub, and returns the number of bytes that are damaged after it.

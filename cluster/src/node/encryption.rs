@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use taranis_runtime::{
     config::{ConfigError, Setting as _, apply_env, system_environment},
-    mem::counters::{CountersAccess as _, CountersReader},
+    mem::counters::open_counters,
     settings,
 };
 use taranis_transport::{
@@ -239,7 +239,7 @@ fn announcement(
         return Ok(None);
     };
     let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
-    let Ok(counters) = CountersReader::open(values.clone(), metadata.clone()) else {
+    let Ok(counters) = open_counters(values.clone(), metadata.clone()) else {
         return Ok(None);
     };
     let timeout_ns = Context::new(directory).driver_timeout.as_ns();

@@ -6,7 +6,7 @@ use std::path::Path;
 use taranis_archive::conductor::inspector::IntegrityCounter;
 use taranis_runtime::mem::{
     RegionMapper,
-    counters::{AtomicCounter, Counter, CountersAccess as _, CountersReader, ReadableCounter},
+    counters::{AtomicCounter, Counter, CountersReader, ReadableCounter},
 };
 use taranis_transport::counters::{StreamKey, type_id};
 
@@ -192,7 +192,7 @@ impl Observer {
     fn integrity_counter(&self, member: usize, which: IntegrityCounter) -> Option<AtomicCounter> {
         let counters = &self.members[member].as_ref()?.counters;
         let found = counters.iter().find(|it| it.type_id() == which as i32)?;
-        counters.atomic(found.id())
+        AtomicCounter::find(counters, found.id())
     }
 
     /// Returns the value of a counter of a member's archive.
@@ -228,7 +228,7 @@ impl Observer {
         let counters = &self.members[leader].as_ref()?.counters;
         let mut toggles = counters.iter();
         let toggle = toggles.find(|one| one.type_id() == type_id::CLUSTER_CONTROL_TOGGLE)?;
-        let toggle = counters.atomic(toggle.id())?;
+        let toggle = AtomicCounter::find(counters, toggle.id())?;
         toggle.compare_and_set(NEUTRAL, command).then_some(leader)
     }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use taranis_runtime::{
-    mem::counters::{CountersAccess as _, CountersReader, ReadableCounter},
+    mem::counters::{AtomicCounter, CountersReader, ReadableCounter},
     sim::{HostId, Settings, Simulation},
 };
 use taranis_transport::counters::type_id;
@@ -123,7 +123,8 @@ impl Members {
     pub(super) fn request_snapshot(&mut self) -> Option<()> {
         let leader = self.leader()?;
         let counters = self.counters(leader)?;
-        let toggle = counters.atomic(find(counters, type_id::CLUSTER_CONTROL_TOGGLE)?)?;
+        let toggle =
+            AtomicCounter::find(counters, find(counters, type_id::CLUSTER_CONTROL_TOGGLE)?)?;
         let snapshot = AdminCommand::Snapshot.toggle();
         toggle.compare_and_set(NEUTRAL, snapshot).then_some(())
     }

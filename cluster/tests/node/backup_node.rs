@@ -9,10 +9,7 @@ use std::{
 };
 
 use taranis_runtime::{
-    mem::{
-        RegionMapper,
-        counters::{CountersAccess as _, CountersReader},
-    },
+    mem::{RegionMapper, counters::open_counters},
     signals::{end_with_this_thread, terminate},
     testing::{FreshDir, TIMEOUT, until},
 };
@@ -179,7 +176,7 @@ pub(crate) fn counter_of(driver: &Path, pid: u32, wanted: i32) -> Option<i64> {
         return None;
     }
     let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
-    let counters = CountersReader::open(values.clone(), metadata.clone()).ok()?;
+    let counters = open_counters(values.clone(), metadata.clone()).ok()?;
     let mut all = counters.iter();
     all.find(|counter| counter.type_id() == wanted)
         .map(|counter| counter.value())

@@ -14,10 +14,7 @@ use taranis_cluster::{
 };
 use taranis_runtime::{
     invoker::CycleStatus,
-    mem::{
-        RegionMapper,
-        counters::{CountersAccess as _, CountersReader},
-    },
+    mem::{RegionMapper, counters::open_counters},
     testing::{TIMEOUT, until, wait_for},
 };
 use taranis_transport::{
@@ -103,7 +100,7 @@ impl Directories {
             return None;
         };
         let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
-        let counters = CountersReader::open(values.clone(), metadata.clone()).ok()?;
+        let counters = open_counters(values.clone(), metadata.clone()).ok()?;
         counters
             .iter()
             .find(|it| it.type_id() == wanted)

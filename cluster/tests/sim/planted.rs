@@ -7,7 +7,7 @@ use taranis_cluster::{
     },
     sim::{self, Bug, Options, SimError, plan::Plan, scenario::run_plan},
 };
-use taranis_runtime::mem::counters::CountersAccess as _;
+use taranis_runtime::mem::counters::AtomicCounter;
 use taranis_transport::counters::type_id;
 
 use crate::{
@@ -85,7 +85,7 @@ impl ClusteredService for Buggy {
 fn forge(cluster: &Cluster<'_>, type_id: i32, added: i64) {
     let counters = cluster.aeron().counters();
     let forged = counters.iter().find(|one| one.type_id() == type_id);
-    let forged = counters.atomic(forged.unwrap().id()).unwrap();
+    let forged = AtomicCounter::find(counters, forged.unwrap().id()).unwrap();
     forged.set(forged.get() + added);
 }
 

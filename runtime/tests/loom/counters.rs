@@ -3,7 +3,7 @@
 use loom::thread;
 use taranis_runtime::mem::{
     Region, Word64,
-    counters::{CountersAccess as _, CountersManager, METADATA_RECORD_LEN, VALUE_RECORD_LEN},
+    counters::{CountersManager, Label, METADATA_RECORD_LEN, VALUE_RECORD_LEN},
 };
 
 use crate::explore;
@@ -99,7 +99,7 @@ fn an_appended_label_is_read_without_or_with_what_was_appended() {
         let mut manager = manager();
         let reader = manager.reader();
         let id = manager.allocate(0, 7, b"", "label").unwrap();
-        let label = reader.label(id).unwrap();
+        let label = Label::find(&reader, id).unwrap();
         let appending = thread::spawn(move || label.append(" more"));
         let text = reader.get(id).unwrap().label();
         assert!(text == "label" || text == "label more", "{text:?}");

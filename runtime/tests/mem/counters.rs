@@ -1,10 +1,10 @@
 //! Tests of counters (spec 01 §5, 02 §7.1).
 
 use proptest::prelude::*;
-use taranis_runtime::mem::counters::{CountersAccess as _, HeldCounter};
+use taranis_runtime::mem::counters::{HeldCounter, Label, open_counters};
 use taranis_runtime::mem::{
     Region,
-    counters::{CountersFull, CountersManager, CountersReader, NotAllocated, State},
+    counters::{CountersFull, CountersManager, NotAllocated, State},
 };
 
 const TIMEOUT_MS: i64 = 1_000;
@@ -46,9 +46,9 @@ fn values_and_metadata_have_aerons_layout() {
 #[test]
 fn metadata_must_be_four_times_the_values() {
     // The metadata buffer must be at least four times as long as the values buffer (01 §5.1).
-    assert!(CountersReader::open(Region::heap(256), Region::heap(1023)).is_err());
-    assert!(CountersReader::open(Region::heap(127), Region::heap(512)).is_err());
-    let reader = CountersReader::open(Region::heap(300), Region::heap(1024)).unwrap();
+    assert!(open_counters(Region::heap(256), Region::heap(1023)).is_err());
+    assert!(open_counters(Region::heap(127), Region::heap(512)).is_err());
+    let reader = open_counters(Region::heap(300), Region::heap(1024)).unwrap();
     assert_eq!(reader.max_counter_id(), 1);
 }
 
@@ -71,7 +71,7 @@ fn labels_are_replaced_and_appended_to() {
     let id = manager
         .allocate(0, 1, b"", "client-heartbeat: id=5")
         .unwrap();
-    let label = manager.reader().label(id).unwrap();
+    let label = Label::find(&manager.reader(), id).unwrap();
     let text = || manager.reader().get(id).unwrap().label();
     label.append(" name=");
     label.append("é");
@@ -266,11 +266,11 @@ proptest! {
             let word = if *small { word % 2 } else { *word };
             metadata.word32(at * 4).unwrap().store_release(word);
         }
-        let reader = CountersReader::open(values, metadata).unwrap();
+        let reader = open_counters(values, metadata).unwrap();
         for counter in reader.iter() {
             prop_assert!(counter.label().len() <= 3 * 380);
             let _ = (counter.key(), counter.type_id(), counter.value());
-            if let Some(label) = reader.label(counter.id()) {
+            if let Some(label) = Label::find(&reader, counter.id()) {
                 label.append("more");
             }
         }

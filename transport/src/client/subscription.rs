@@ -388,10 +388,7 @@ impl Drop for Subscription {
 #[cfg(test)]
 mod tests {
     use taranis_runtime::{
-        mem::{
-            FileRegions, Region,
-            counters::{CountersAccess as _, CountersReader},
-        },
+        mem::{FileRegions, Region, counters::open_counters},
         testing::FreshDir,
     };
 
@@ -413,7 +410,7 @@ mod tests {
         let cnc = NewCnc::create(&FileRegions, &path, Lengths::default(), identity).unwrap();
         let cnc = cnc.cnc().clone();
         let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
-        let counters = CountersReader::open(values.clone(), metadata.clone()).unwrap();
+        let counters = open_counters(values.clone(), metadata.clone()).unwrap();
         Link::new(1, cnc, counters, None, Word64::alone(0), false).0
     }
 

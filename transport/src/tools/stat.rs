@@ -12,7 +12,7 @@ use taranis_runtime::{
     clock::Now,
     mem::{
         RegionMapper,
-        counters::{BadCounters, CountersAccess as _, CountersReader},
+        counters::{BadCounters, CountersReader, open_counters},
         error_log::ErrorLogReader,
     },
 };
@@ -71,7 +71,7 @@ impl Stat {
     pub fn open(names: &RegionMapper, aeron_dir: &Path) -> Result<Self, StatError> {
         let (path, cnc) = driver_in(names, aeron_dir)?;
         let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
-        let counters = CountersReader::open(values.clone(), metadata.clone())
+        let counters = open_counters(values.clone(), metadata.clone())
             .map_err(|cause| StatError::Counters { path, cause })?;
         Ok(Self { cnc, counters })
     }

@@ -5,10 +5,7 @@ use std::{env, fs, path::Path, process::Command, time::Duration};
 use taranis_cluster::admin::local::Member;
 use taranis_runtime::{
     clock::cpu_ns_of,
-    mem::{
-        RegionMapper,
-        counters::{CountersAccess as _, CountersReader},
-    },
+    mem::{RegionMapper, counters::open_counters},
     signals::end_with_this_thread,
     testing::peer::{Peer, PeerError},
 };
@@ -177,7 +174,7 @@ impl<'a> Nodes<'a> {
             return None;
         };
         let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
-        let counters = CountersReader::open(values.clone(), metadata.clone()).ok()?;
+        let counters = open_counters(values.clone(), metadata.clone()).ok()?;
         let value = |type_id| Some(counters.iter().find(|it| it.type_id() == type_id)?.value());
         Some(Shown {
             leads: value(type_id::CLUSTER_NODE_ROLE)? == LEADER,

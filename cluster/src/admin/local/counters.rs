@@ -7,7 +7,7 @@ use taranis_runtime::{
     clock::Now,
     mem::{
         RegionMapper,
-        counters::{CountersAccess as _, CountersReader, ReadableCounter},
+        counters::{AtomicCounter, CountersReader, ReadableCounter, open_counters},
     },
 };
 use taranis_transport::{
@@ -79,8 +79,7 @@ impl View {
             }
         };
         let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
-        let counters =
-            CountersReader::open(values.clone(), metadata.clone()).map_err(|_| missing())?;
+        let counters = open_counters(values.clone(), metadata.clone()).map_err(|_| missing())?;
         let view = Self::among(counters, state, aeron_dir, cluster_id);
         view.ok_or_else(|| OperatorError::NoMember {
             aeron_dir: aeron_dir.to_owned(),
@@ -307,7 +306,9 @@ impl View {
         before: i64,
         toggle: i64,
     ) -> Result<(), OperatorError> {
-        let counter = self.find(type_id).and_then(|id| self.counters.atomic(id));
+        let counter = self
+            .find(type_id)
+            .and_then(|id| AtomicCounter::find(&self.counters, id));
         if counter.is_some_and(|counter| counter.compare_and_set(before, toggle)) {
             return Ok(());
         }
@@ -375,6 +376,6 @@ pub(crate) fn driver_counters(
         return None;
     };
     let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
-    let counters = CountersReader::open(values.clone(), metadata.clone()).ok()?;
+    let counters = open_counters(values.clone(), metadata.clone()).ok()?;
     Some((cnc.pid(), counters))
 }

@@ -2,7 +2,7 @@
 //! read from their driver's counters.
 
 use taranis_archive::conductor::inspector::IntegrityCounter;
-use taranis_runtime::mem::counters::{Counter, CountersAccess as _, CountersReader};
+use taranis_runtime::mem::counters::{AtomicCounter, Counter, CountersReader};
 use taranis_transport::{
     counters::type_id,
     tools::sample::{Reading, Sample},
@@ -141,7 +141,7 @@ impl<'a> ArchiveCounters<'a> {
     /// Starts a scrub, and returns whether the archive has checksums.
     pub(crate) fn request_scrub(&self) -> bool {
         let found = self.find(IntegrityCounter::ScrubRequests);
-        let requests = found.and_then(|it| self.counters.atomic(it.id()));
+        let requests = found.and_then(|it| AtomicCounter::find(self.counters, it.id()));
         requests.map(|it| it.increment()).is_some()
     }
 }

@@ -37,7 +37,7 @@ impl CommitPosition {
 mod tests {
     use taranis_runtime::mem::{
         Region,
-        counters::{CountersAccess as _, CountersManager},
+        counters::{CountersManager, open_counters},
     };
 
     use super::*;
@@ -46,7 +46,7 @@ mod tests {
     fn a_counter_without_a_registration_id_is_not_found_yet() {
         let (values, metadata) = (Region::heap(128 * 4), Region::heap(512 * 4));
         let mut manager = CountersManager::new(values.clone(), metadata.clone(), 0).unwrap();
-        let counters = CountersReader::open(values, metadata).unwrap();
+        let counters = open_counters(values, metadata).unwrap();
         let key = 0_i32.to_le_bytes();
         let id = manager.allocate(0, type_id::COMMIT_POSITION, &key, "Cluster commit-pos:");
         let found = CommitPosition::find(&counters, 0);

@@ -1,6 +1,5 @@
 //! What `taranis health`, the metrics and the log say about a cluster that cannot commit or purge.
 
-use taranis_runtime::mem::counters::CountersAccess as _;
 use taranis_transport::tools::{sample::Sample, stat::Stat};
 
 use super::*;
@@ -34,7 +33,7 @@ pub(super) fn control_toggle(stage: &Stage, member: usize) -> AtomicCounter {
     let counters = stage.counters(member);
     let mut all = counters.iter();
     let found = all.find(|it| it.type_id() == type_id::CLUSTER_CONTROL_TOGGLE);
-    counters.atomic(found.unwrap().id()).unwrap()
+    AtomicCounter::find(&counters, found.unwrap().id()).unwrap()
 }
 
 /// Sets a member's control toggle, as an operator's tool does.

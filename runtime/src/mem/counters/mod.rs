@@ -5,7 +5,7 @@
 //! [`AtomicCounter`]. A [`CountersReader`] finds and reads counters.
 //!
 //! ```
-//! use taranis_runtime::mem::{Region, counters::{CountersAccess as _, CountersManager, CountersReader}};
+//! use taranis_runtime::mem::{Region, counters::{CountersManager, open_counters}};
 //!
 //! let (values, metadata) = (Region::heap(128 * 16), Region::heap(512 * 16));
 //! let mut manager = CountersManager::new(values.clone(), metadata.clone(), 1_000)?;
@@ -15,7 +15,7 @@
 //! let position = manager.atomic(id)?;
 //! position.set(4096);
 //!
-//! let reader = CountersReader::open(values, metadata)?;
+//! let reader = open_counters(values, metadata)?;
 //! assert_eq!(reader.find(42, 7), Some(id));
 //! assert_eq!(reader.get(id).map(|counter| (counter.value(), counter.label())), Some((4096, "snd-pos".to_owned())));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
@@ -33,4 +33,4 @@ pub use held::HeldCounter;
 pub use label::Label;
 pub use layout::{BadCounters, MAX_LABEL_LEN, METADATA_RECORD_LEN, VALUE_RECORD_LEN};
 pub use manager::{CountersFull, CountersManager, NotAllocated};
-pub use reader::{Counter, CountersAccess, CountersReader, State};
+pub use reader::{Counter, CountersReader, State, open_counters};

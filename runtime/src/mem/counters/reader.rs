@@ -94,34 +94,27 @@ impl CountersReader {
     }
 }
 
-/// Opens a [`CountersReader`], and writes the counters that it finds.
-pub trait CountersAccess: Sized {
-    /// Opens a reader over the values and metadata regions.
-    ///
-    /// # Errors
-    /// [`BadCounters`] if no counter fits, or the metadata region is too small for the values.
-    fn open(values: Region, metadata: Region) -> Result<Self, BadCounters>;
-
-    /// Returns a multi-writer handle to an allocated counter, for the client that owns it.
-    fn atomic(&self, counter_id: i32) -> Option<AtomicCounter>;
-
-    /// Returns a writable handle to an allocated counter's label, for the client that owns it.
-    fn label(&self, counter_id: i32) -> Option<Label>;
+/// Opens a reader over the values and metadata regions.
+///
+/// # Errors
+/// [`BadCounters`] if no counter fits, or the metadata region is too small for the values.
+pub fn open_counters(values: Region, metadata: Region) -> Result<CountersReader, BadCounters> {
+    Ok(CountersReader::over(Arrays::new(values, metadata)?))
 }
 
-impl CountersAccess for CountersReader {
-    fn open(values: Region, metadata: Region) -> Result<Self, BadCounters> {
-        Ok(Self::over(Arrays::new(values, metadata)?))
+impl AtomicCounter {
+    /// Returns a multi-writer handle to an allocated counter, for the client that owns it.
+    pub fn find(counters: &CountersReader, counter_id: i32) -> Option<Self> {
+        let counter = counters.get(counter_id)?;
+        Self::of(counter.arrays, counter_id, counter.slot).ok()
     }
+}
 
-    fn atomic(&self, counter_id: i32) -> Option<AtomicCounter> {
-        let counter = self.get(counter_id)?;
-        AtomicCounter::of(&self.arrays, counter_id, counter.slot).ok()
-    }
-
-    fn label(&self, counter_id: i32) -> Option<Label> {
-        let counter = self.get(counter_id)?;
-        Some(Label::of(&self.arrays, counter.slot))
+impl Label {
+    /// Returns a writable handle to an allocated counter's label, for the client that owns it.
+    pub fn find(counters: &CountersReader, counter_id: i32) -> Option<Self> {
+        let counter = counters.get(counter_id)?;
+        Some(Self::of(counter.arrays, counter.slot))
     }
 }
 

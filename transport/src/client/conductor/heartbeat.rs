@@ -1,9 +1,7 @@
 //! The client's heartbeat, a counter that the driver allocates on the client's first command
 //! (spec 05 §1.5).
 
-use taranis_runtime::mem::counters::{
-    AtomicCounter, Counter, CountersAccess as _, CountersReader, HeldCounter,
-};
+use taranis_runtime::mem::counters::{AtomicCounter, Counter, CountersReader, HeldCounter, Label};
 
 use crate::{
     client::error::ClientError,
@@ -64,7 +62,11 @@ impl Heartbeat {
             return;
         }
         self.counter = find(counters, self.client_id);
-        if let Some(label) = self.counter.as_ref().and_then(|it| counters.label(it.id())) {
+        if let Some(label) = self
+            .counter
+            .as_ref()
+            .and_then(|it| Label::find(counters, it.id()))
+        {
             label.append(&format!(" name={} {VERSION_INFO}", self.client_name));
         }
     }
@@ -73,7 +75,7 @@ impl Heartbeat {
 /// Returns the heartbeat counter of a client, if the driver has allocated it.
 pub(super) fn find(counters: &CountersReader, client_id: i64) -> Option<AtomicCounter> {
     let found = counters.iter().find(|it| is_heartbeat_of(it, client_id))?;
-    counters.atomic(found.id())
+    AtomicCounter::find(counters, found.id())
 }
 
 fn is_heartbeat_of(counter: &Counter<'_>, client_id: i64) -> bool {

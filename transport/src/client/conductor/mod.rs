@@ -39,7 +39,7 @@ use taranis_runtime::{
     mem::{
         RegionMapper,
         broadcast::{self, ReceiveError},
-        counters::{CountersAccess as _, CountersReader},
+        counters::open_counters,
         ring::mpsc,
     },
     readiness::wake_when_idle_from,
@@ -137,7 +137,7 @@ impl ClientConductor {
             .map_err(|error| ClientError::malformed("ring", error))?;
         let events = broadcast::Receiver::open(cnc.to_clients().clone())
             .map_err(|error| ClientError::malformed("broadcast", error))?;
-        let counters = CountersReader::open(
+        let counters = open_counters(
             cnc.counters_values().clone(),
             cnc.counters_metadata().clone(),
         )

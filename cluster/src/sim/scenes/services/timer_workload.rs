@@ -1,8 +1,6 @@
 //! Tests that the simulation's invariants cover a member that has started from a snapshot. They
 //! must notice if its [`TimerWorkload`] differs from the others'.
 
-use taranis_runtime::mem::counters::CountersAccess as _;
-
 use super::*;
 use crate::sim::{TimerWorkload, workloads::timer_workload::DIGEST_TYPE};
 
@@ -20,7 +18,7 @@ impl ClusteredService for Forging {
     ) -> Handled {
         let counters = cluster.aeron().counters();
         let digest = counters.iter().find(|one| one.type_id() == DIGEST_TYPE);
-        let digest = counters.atomic(digest.unwrap().id()).unwrap();
+        let digest = AtomicCounter::find(counters, digest.unwrap().id()).unwrap();
         digest.set(digest.get() ^ 1);
         self.0.on_load_snapshot(cluster, snapshot)
     }
