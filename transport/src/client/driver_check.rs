@@ -75,12 +75,11 @@ pub fn request_driver_termination(
         correlation_id: NULL_ID,
         body: CommandBody::TerminateDriver { token },
     };
-    let (len, max) = (command.encoded_len(), ring.ring().max_message_len());
+    let mut message = Vec::new();
+    command.encode(&mut message);
+    let (len, max) = (message.len(), ring.ring().max_message_len());
     if len > max {
         return Err(ClientError::CommandTooLong { len, max });
     }
-    let mut message = vec![0; len];
-    // Encoding cannot fail, because the buffer was sized for the command.
-    let _ = command.encode(&mut message);
     Ok(ring.write(command.body.code().to_wire(), &message).is_ok())
 }

@@ -8,7 +8,7 @@
 
 use super::{
     codes::CommandCode,
-    wire::{BufferTooShort, Fields, Malformed, Writer, aligned4, sum},
+    wire::{Fields, Malformed, Writer},
 };
 
 /// The correlation id of commands that get no response.
@@ -159,22 +159,12 @@ impl<'a> Command<'a> {
         })
     }
 
-    /// Returns the number of bytes that [`Self::encode`] writes.
-    pub fn encoded_len(&self) -> usize {
-        self.body.encoded_len()
-    }
-
-    /// Writes the message at the start of `into` (a claimed record) and returns its length.
-    ///
-    /// # Errors
-    /// [`BufferTooShort`] when `into` is shorter than [`Self::encoded_len`].
-    pub fn encode(&self, into: &mut [u8]) -> Result<usize, BufferTooShort> {
-        let len = self.encoded_len();
-        let writer = Writer::new(into, len)?
+    /// Replaces the contents of `into` with the message.
+    pub fn encode(&self, into: &mut Vec<u8>) {
+        let writer = Writer::new(into)
             .i64(self.client_id)
             .i64(self.correlation_id);
         self.body.encode(writer);
-        Ok(len)
     }
 }
 
@@ -272,28 +262,6 @@ impl<'a> CommandBody<'a> {
         })
     }
 
-    fn encoded_len(&self) -> usize {
-        match self {
-            Self::AddPublication { channel, .. }
-            | Self::AddExclusivePublication { channel, .. } => sum(24, channel.len()),
-            Self::AddSubscription { channel, .. } => sum(32, channel.len()),
-            Self::RemovePublication { .. } | Self::RemoveDestinationById { .. } => 32,
-            Self::RemoveSubscription { .. } | Self::RemoveCounter { .. } => 24,
-            Self::ClientKeepalive | Self::ClientClose => 16,
-            Self::AddDestination { channel, .. }
-            | Self::RemoveDestination { channel, .. }
-            | Self::AddRcvDestination { channel, .. }
-            | Self::RemoveRcvDestination { channel, .. } => sum(28, channel.len()),
-            Self::AddCounter { key, label, .. } => sum(sum(28, aligned4(key.len())), label.len()),
-            Self::AddStaticCounter { key, label, .. } => {
-                sum(sum(36, aligned4(key.len())), label.len())
-            }
-            Self::TerminateDriver { token } => sum(20, token.len()),
-            Self::RejectImage { reason, .. } => sum(36, reason.len()).max(REJECT_IMAGE_MIN),
-            Self::GetNextAvailableSessionId { .. } => 20,
-        }
-    }
-
     fn encode(&self, writer: Writer<'_>) {
         let _written = match *self {
             Self::AddPublication { stream_id, channel }
@@ -353,7 +321,11 @@ impl<'a> CommandBody<'a> {
                 image_correlation_id,
                 position,
                 reason,
-            } => writer.i64(image_correlation_id).i64(position).bytes(reason),
+            } => writer
+                .i64(image_correlation_id)
+                .i64(position)
+                .bytes(reason)
+                .pad_to(REJECT_IMAGE_MIN),
             Self::GetNextAvailableSessionId { stream_id } => writer.i32(stream_id),
         };
     }

@@ -16,7 +16,7 @@ use std::{
 
 use super::{
     codes::{ErrorCode, EventCode},
-    wire::{BufferTooShort, Fields, Malformed, Writer, aligned4, sum},
+    wire::{Fields, Malformed, Writer},
 };
 
 /// The minimum length of an `ON_PUBLICATION_ERROR` event that C clients accept.
@@ -227,35 +227,9 @@ impl<'a> Event<'a> {
         }
     }
 
-    /// Returns the number of bytes that [`Self::encode`] writes.
-    pub fn encoded_len(&self) -> usize {
-        match self {
-            Self::Error { text, .. } => sum(16, text.len()),
-            Self::AvailableImage(image) => sum(
-                sum(36, aligned4(image.log_file.len())),
-                image.source_identity.len(),
-            ),
-            Self::PublicationReady(ready) | Self::ExclusivePublicationReady(ready) => {
-                sum(36, ready.log_file.len())
-            }
-            Self::OperationSuccess { .. } | Self::ClientTimeout { .. } => 8,
-            Self::UnavailableImage { channel, .. } => sum(24, channel.len()),
-            Self::SubscriptionReady { .. }
-            | Self::CounterReady { .. }
-            | Self::UnavailableCounter { .. }
-            | Self::StaticCounter { .. }
-            | Self::NextAvailableSessionId { .. } => 12,
-            Self::PublicationError(error) => sum(68, error.text.len()).max(PUBLICATION_ERROR_MIN),
-        }
-    }
-
-    /// Writes the message at the start of `into` and returns its length.
-    ///
-    /// # Errors
-    /// [`BufferTooShort`] when `into` is shorter than [`Self::encoded_len`].
-    pub fn encode(&self, into: &mut [u8]) -> Result<usize, BufferTooShort> {
-        let len = self.encoded_len();
-        let writer = Writer::new(into, len)?;
+    /// Replaces the contents of `into` with the message.
+    pub fn encode(&self, into: &mut Vec<u8>) {
+        let writer = Writer::new(into);
         let _written = match *self {
             Self::Error {
                 correlation_id,
@@ -300,7 +274,6 @@ impl<'a> Event<'a> {
             Self::ClientTimeout { client_id } => writer.i64(client_id),
             Self::PublicationError(error) => error.encode(writer),
         };
-        Ok(len)
     }
 }
 
@@ -406,6 +379,7 @@ impl<'a> PublicationError<'a> {
             .raw(&address)
             .i32(self.code.to_wire())
             .bytes(self.text)
+            .pad_to(PUBLICATION_ERROR_MIN)
     }
 }
 

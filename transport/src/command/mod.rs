@@ -15,4 +15,4 @@ mod wire;
 pub use codes::{CommandCode, ErrorCode, EventCode};
 pub use commands::{Command, CommandBody, CommandRefused};
 pub use events::{AvailableImage, Event, PublicationError, PublicationReady};
-pub use wire::{BufferTooShort, Malformed};
+pub use wire::Malformed;

@@ -19,16 +19,6 @@ pub struct Malformed {
     pub(crate) len: usize,
 }
 
-/// The error for a buffer that is too short for the message being encoded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a message of {need} bytes does not fit into a buffer of {len}")]
-pub struct BufferTooShort {
-    /// The length of the message in bytes.
-    pub(crate) need: usize,
-    /// The length of the buffer in bytes.
-    pub(crate) len: usize,
-}
-
 /// A reader for the fields of one message, in order. As in Aeron, trailing bytes are ignored.
 pub(super) struct Fields<'a> {
     bytes: &'a [u8],
@@ -87,7 +77,7 @@ impl<'a> Fields<'a> {
     /// detected when the next field is read.
     pub(super) fn padded_bytes(&mut self, field: &'static str) -> Result<&'a [u8], Malformed> {
         let bytes = self.bytes(field)?;
-        self.at = aligned4(self.at);
+        self.at = self.at.next_multiple_of(4);
         Ok(bytes)
     }
 
@@ -109,19 +99,14 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// A writer for the fields of one message, in order. [`Writer::new`] checks the buffer length.
-pub(super) struct Writer<'a> {
-    bytes: &'a mut [u8],
-    at: usize,
-}
+/// A writer for the fields of one message, in order.
+pub(super) struct Writer<'a>(&'a mut Vec<u8>);
 
 impl<'a> Writer<'a> {
-    /// Starts a message of `need` bytes in `bytes`. Alignment and padding bytes are zeroed.
-    pub(super) fn new(bytes: &'a mut [u8], need: usize) -> Result<Self, BufferTooShort> {
-        let len = bytes.len();
-        let bytes = bytes.get_mut(..need).ok_or(BufferTooShort { need, len })?;
-        bytes.fill(0);
-        Ok(Self { bytes, at: 0 })
+    /// Starts a message that replaces the contents of `bytes`.
+    pub(super) fn new(bytes: &'a mut Vec<u8>) -> Self {
+        bytes.clear();
+        Self(bytes)
     }
 
     pub(super) fn i64(self, value: i64) -> Self {
@@ -140,13 +125,8 @@ impl<'a> Writer<'a> {
         self.raw(&value.to_le_bytes())
     }
 
-    pub(super) fn raw(mut self, value: &[u8]) -> Self {
-        let end = self.at.saturating_add(value.len());
-        debug_assert!(end <= self.bytes.len(), "encoded_len counts every field");
-        if let Some(to) = self.bytes.get_mut(self.at..end) {
-            to.copy_from_slice(value);
-        }
-        self.at = end;
+    pub(super) fn raw(self, value: &[u8]) -> Self {
+        self.0.extend_from_slice(value);
         self
     }
 
@@ -157,18 +137,14 @@ impl<'a> Writer<'a> {
         self.i32(len).raw(value)
     }
 
-    pub(super) fn align4(mut self) -> Self {
-        self.at = self.at.next_multiple_of(4);
+    pub(super) fn align4(self) -> Self {
+        let len = self.0.len().next_multiple_of(4);
+        self.pad_to(len)
+    }
+
+    /// Appends zeros until the message has at least `len` bytes.
+    pub(super) fn pad_to(self, len: usize) -> Self {
+        self.0.resize(len.max(self.0.len()), 0);
         self
     }
-}
-
-/// Rounds `len` up to a multiple of 4.
-pub(super) const fn aligned4(len: usize) -> usize {
-    len.next_multiple_of(4)
-}
-
-/// Adds two field lengths. The sum cannot overflow in practice, and would saturate if it did.
-pub(super) const fn sum(fixed: usize, variable: usize) -> usize {
-    fixed.saturating_add(variable)
 }

@@ -224,8 +224,8 @@ impl ScriptedDriver {
             correlation_id: 0,
             body: CommandBody::ClientKeepalive,
         };
-        let mut message = vec![0; keepalive.encoded_len()];
-        keepalive.encode(&mut message).unwrap();
+        let mut message = Vec::new();
+        keepalive.encode(&mut message);
         let type_id = keepalive.body.code().to_wire();
         while ring.write(type_id, &message).is_ok() {}
     }
@@ -246,8 +246,8 @@ impl ScriptedDriver {
     }
 
     pub(crate) fn send(&mut self, event: Event<'_>) {
-        let mut message = vec![0; event.encoded_len()];
-        event.encode(&mut message).unwrap();
+        let mut message = Vec::new();
+        event.encode(&mut message);
         self.send_raw(event.code().to_wire(), &message);
     }
 

@@ -225,8 +225,8 @@ impl World {
             correlation_id,
             body,
         };
-        let mut message = vec![0; command.encoded_len()];
-        command.encode(&mut message).unwrap();
+        let mut message = Vec::new();
+        command.encode(&mut message);
         let ring = Producer::open(cnc.to_driver().clone()).unwrap();
         ring.write(body.code().to_wire(), &message).unwrap();
     }

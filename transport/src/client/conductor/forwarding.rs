@@ -133,14 +133,8 @@ impl ConductorState {
             correlation_id,
             body,
         };
-        let len = command.encoded_len();
-        if self.scratch.len() < len {
-            self.scratch.resize(len, 0);
-        }
-        let message = &mut self.scratch[..len];
-        // Encoding cannot fail, because the buffer was just sized for the command.
-        let _ = command.encode(message);
-        self.ring.write(body.code().to_wire(), message)?;
+        command.encode(&mut self.scratch);
+        self.ring.write(body.code().to_wire(), &self.scratch)?;
         if let Some(remote_waker) = &self.link.remote_waker {
             remote_waker.wake();
         }

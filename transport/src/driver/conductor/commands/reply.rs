@@ -116,7 +116,7 @@ impl Reply {
         errors: AtomicCounter,
         events: EventLog,
     ) -> Self {
-        let scratch = vec![0; transmitter.max_message_len()];
+        let scratch = Vec::with_capacity(transmitter.max_message_len());
         Self {
             transmitter,
             scratch,
@@ -130,12 +130,9 @@ impl Reply {
     /// does not fit in the buffer is dropped and counted as an error.
     pub(crate) fn send(&mut self, event: &Event<'_>) {
         self.events.answer(event);
-        let sent = event.encode(&mut self.scratch).ok().and_then(|len| {
-            self.transmitter
-                .transmit(event.code().to_wire(), &self.scratch[..len])
-                .ok()
-        });
-        if sent.is_none() {
+        event.encode(&mut self.scratch);
+        let type_id = event.code().to_wire();
+        if self.transmitter.transmit(type_id, &self.scratch).is_err() {
             self.errors.increment();
         }
     }
