@@ -9,7 +9,7 @@
 //! Every measurement uses a `Pair` of threads connected by a transport (`Wire`). The *near* thread
 //! sends and keeps time, and the *far* thread echoes or only receives. Each result is reported next
 //! to a baseline from the same run, measured within minutes on the same cores and with the same
-//! idle strategy. Read [`Settings`] first, then [`run`]. [`Comparison`] compares Taranis with other
+//! idle strategy. Read [`Settings`] first, then [`run`]. [`Compare`] compares Taranis with other
 //! implementations of the driver and the cluster, each in its own processes ([`part`]). The module
 //! [`load`] measures a user's own service.
 #![forbid(unsafe_code)]
@@ -37,9 +37,7 @@ mod stopwatch;
 mod throughput;
 mod wire;
 
-pub use compare::{
-    Comparison, ExtraOptions as ExtraCompareOptions, Options as CompareOptions, row_names,
-};
+pub use compare::Compare;
 pub use error::BenchError;
 pub use load::{command::Load, plot::Plot};
 pub use measured::{Allocated, Flow, Trips};

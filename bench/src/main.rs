@@ -6,16 +6,14 @@
 #![forbid(unsafe_code)]
 
 use std::{
-    env,
     path::{Path, PathBuf},
     process::ExitCode,
-    time::Duration,
 };
 
 use clap::{Args, Parser, Subcommand};
 use taranis_bench::{
-    BenchError, Channel, CompareOptions, Comparison, ExtraCompareOptions, IDLE_NAMES, Load,
-    MESSAGE_MAX, MESSAGE_MIN, Plot, Program, Settings, part, row_names,
+    BenchError, Channel, Compare, IDLE_NAMES, Load, MESSAGE_MAX, MESSAGE_MIN, Plot, Program,
+    Settings, part,
 };
 use taranis_cluster::program::{CliOutput, ResultFile, number};
 use taranis_runtime::{pin::Core, signals::Signals, testing::CountingAllocator};
@@ -65,8 +63,6 @@ enum Sub {
         #[command(flatten)]
         flags: Flags,
     },
-    /// Compare Taranis with Aeron's C and Java implementations, if installed, and the baseline.
-    #[command(after_help = "Example: taranis-bench compare udp-1344 ipc-32 --rounds 7")]
     Compare(Compare),
     Load(Box<Load>),
     Plot(Plot),
@@ -76,45 +72,6 @@ enum Sub {
         part: String,
         arguments: Vec<String>,
     },
-}
-
-#[derive(Debug, Args)]
-#[expect(clippy::struct_excessive_bools, reason = "flags")]
-struct Compare {
-    /// Scenarios to run. The default is all of them, and `targets` stands for those that have a
-    /// target. `--list` prints their names.
-    rows: Vec<String>,
-    /// Number of measurements per system and scenario.
-    #[arg(long, value_name = "N", default_value_t = 5, value_parser = number::<usize>(1..=1_000))]
-    rounds: usize,
-    /// Run shorter measurements.
-    #[arg(long)]
-    quick: bool,
-    /// The folder with Aeron's C driver and client, as built from bench/c-driver. The default is
-    /// TARANIS_C_DRIVER, or else target/c-driver/bin.
-    #[arg(long, value_name = "DIR")]
-    c: Option<PathBuf>,
-    /// An older `taranis` binary, whose drivers, archives and nodes are measured too.
-    #[arg(long, value_name = "BINARY")]
-    baseline: Option<PathBuf>,
-    /// A setting for the drivers, archives and nodes of this build, as for `taranis node`.
-    #[arg(long, value_name = "SECTION.KEY=VALUE")]
-    set: Vec<String>,
-    /// Seconds after which a warm-up or a measurement counts as failed. The run then goes on.
-    #[arg(long, value_name = "S", default_value_t = ExtraCompareOptions::default().timeout.as_secs(), value_parser = number::<u64>(1..=3_600))]
-    timeout: u64,
-    /// Write every measurement as JSON.
-    #[arg(long, value_name = "FILE")]
-    json: Option<PathBuf>,
-    /// Write SVG charts of the latency distributions into this folder.
-    #[arg(long, value_name = "DIR")]
-    svg: Option<PathBuf>,
-    /// Profile the CPU usage of Taranis in each scenario. Requires `perf`.
-    #[arg(long)]
-    profile: bool,
-    /// List the scenarios and exit.
-    #[arg(long)]
-    list: bool,
 }
 
 #[derive(Debug, Args)]
@@ -221,56 +178,12 @@ fn main() -> ExitCode {
             flags,
         } => measure((Program::RoundTrip, rate, hgrm), svg.as_deref(), flags),
         Sub::Throughput { flags } => measure((Program::Throughput, None, None), None, flags),
-        Sub::Compare(flags) => compare(flags),
+        Sub::Compare(compare) => compare.run(CLI).map(|()| ExitCode::SUCCESS),
         Sub::Load(load) => load.run(CLI).map(|()| ExitCode::SUCCESS),
         Sub::Plot(plot) => plot.run().map(|()| ExitCode::SUCCESS),
         Sub::Part { part, arguments } => part::take(&part, &arguments).map(|()| ExitCode::SUCCESS),
     };
     CLI.report_result(done, BenchError::is_config_error)
-}
-
-fn compare(flags: Compare) -> Result<ExitCode, BenchError> {
-    if flags.list {
-        CLI.print(&(row_names().join("\n") + "\n"))?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    // Install the signal handlers before creating anything that needs cleaning up.
-    let signals = Signals::take_over().map_err(BenchError::system("signal handlers"))?;
-    let json = flags.json.as_deref().map(prepare).transpose()?;
-    if let Some(folder) = &flags.svg {
-        taranis_runtime::io::permissions::create_directories(folder)
-            .map_err(BenchError::system(folder.display().to_string()))?;
-    }
-    let options = CompareOptions {
-        program: env::current_exe().map_err(BenchError::system("this program"))?,
-        rows: flags.rows,
-        rounds: flags.rounds,
-        is_quick: flags.quick,
-        c: flags.c,
-        signals: Some(signals),
-    };
-    let mut extra = ExtraCompareOptions::default();
-    extra.baseline = flags.baseline;
-    extra.settings = flags.set;
-    extra.timeout = Duration::from_secs(flags.timeout);
-    extra.profiles = flags.profile;
-    let comparison = Comparison::run_with(&options, &extra, &mut |what| {
-        CLI.note(&format!("comparing: {what}"))
-    })?;
-    CLI.print(&comparison.to_text())?;
-    if let Some(folder) = &flags.svg {
-        comparison.draw(folder)?;
-    }
-    if let Some(file) = json {
-        file.write(&comparison.to_json())
-            .map_err(BenchError::system("--json"))?;
-    }
-    match comparison.failures().len() {
-        0 => Ok(ExitCode::SUCCESS),
-        count => Err(BenchError::Failed(format!(
-            "{count} of the measurements failed"
-        ))),
-    }
 }
 
 fn measure(

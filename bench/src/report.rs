@@ -56,19 +56,10 @@ impl Row {
 
     /// Returns the name in lower case with `between` as the word separator, for file names and
     /// keys.
-    fn slug(&self, between: char) -> String {
-        let mut slug = String::new();
-        for part in self
-            .name
-            .split(|c: char| !c.is_ascii_alphanumeric())
-            .filter(|part| !part.is_empty())
-        {
-            if !slug.is_empty() {
-                slug.push(between);
-            }
-            slug.push_str(&part.to_ascii_lowercase());
-        }
-        slug
+    fn slug(&self, between: &str) -> String {
+        let words = self.name.split(|c: char| !c.is_ascii_alphanumeric());
+        let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+        words.join(between).to_ascii_lowercase()
     }
 }
 
@@ -270,7 +261,7 @@ impl Report {
         let ratio = self.run.measurement.ratio_to(&row.measurement);
         let mut members = row.measurement.json();
         members.push(("ratio", json::fixed(ratio, 3)));
-        (row.slug('_'), json::object(members))
+        (row.slug("_"), json::object(members))
     }
 
     /// Writes the run's latency distribution to `file`, and each baseline's to a file next to it.
@@ -278,24 +269,26 @@ impl Report {
     /// # Errors
     /// Returns [`BenchError::System`] with the path of a file that cannot be written.
     pub fn write_hgrm(&self, file: &Path) -> Result<(), BenchError> {
-        for (row, is_run) in [(&self.run, true)]
-            .into_iter()
-            .chain(self.floor.iter().map(|row| (row, false)))
-        {
-            let Measurement::Trips(trips) = &row.measurement else {
-                continue;
-            };
-            let path = if is_run {
-                file.to_owned()
-            } else {
-                beside(file, &format!("floor-{}", row.slug('-')))
-            };
-            ResultFile::prepare(&path)
-                .and_then(|file| file.write(&hgrm::text(trips.histogram())))
-                .map_err(BenchError::system(path.display().to_string()))?;
+        let floors = self.floor.iter();
+        let floors = floors.map(|row| (row, beside(file, &format!("floor-{}", row.slug("-")))));
+        for (row, path) in [(&self.run, file.to_owned())].into_iter().chain(floors) {
+            if let Measurement::Trips(trips) = &row.measurement {
+                write_file(&path, &hgrm::text(trips.histogram()))?;
+            }
         }
         Ok(())
     }
+}
+
+/// Checks that a file for results can be written.
+pub(crate) fn prepare_file(path: &Path) -> Result<ResultFile, BenchError> {
+    ResultFile::prepare(path).map_err(BenchError::system(path.display().to_string()))
+}
+
+/// Replaces a file, so that a reader never sees a part of it.
+pub(crate) fn write_file(path: &Path, text: &str) -> Result<(), BenchError> {
+    let written = prepare_file(path)?.write(text);
+    written.map_err(BenchError::system(path.display().to_string()))
 }
 
 /// Inserts `what` before the extension: `rtt.hgrm` and `floor-x` give `rtt.floor-x.hgrm`.

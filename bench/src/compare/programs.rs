@@ -11,7 +11,7 @@ use taranis_runtime::{
     testing::peer::{Java, Peer},
 };
 
-use super::{ExtraOptions, Options};
+use super::Compare;
 use crate::{
     error::BenchError,
     part::{SET, guarantees::Guarantees},
@@ -36,19 +36,19 @@ pub(super) struct Programs {
 }
 
 impl Programs {
-    /// Takes the C driver from the folder in `options`, else from the one in `TARANIS_C_DRIVER`,
+    /// Takes the C driver from the folder in `flags`, else from the one in `TARANIS_C_DRIVER`,
     /// else from [`C_DRIVER`] if the driver is installed there.
     ///
     /// # Errors
     /// [`BenchError::Settings`] if the baseline is not a `taranis` executable.
-    pub(super) fn new(options: &Options, extra: &ExtraOptions) -> Result<Self, BenchError> {
+    pub(super) fn new(flags: &Compare) -> Result<Self, BenchError> {
         let named = || env::var_os("TARANIS_C_DRIVER").map(PathBuf::from);
         let installed = || Some(PathBuf::from(C_DRIVER)).filter(|it| it.join("aeronmd").is_file());
-        extra.baseline.as_deref().map(check_baseline).transpose()?;
+        flags.baseline.as_deref().map(check_baseline).transpose()?;
         Ok(Self {
-            own: options.program.clone(),
-            baseline: extra.baseline.clone(),
-            c: options.c.clone().or_else(named).or_else(installed),
+            own: env::current_exe().map_err(BenchError::system("this program"))?,
+            baseline: flags.baseline.clone(),
+            c: flags.c.clone().or_else(named).or_else(installed),
         })
     }
 

@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
-use taranis_runtime::pin;
+use taranis_runtime::{pin, signals::Signals};
 
 use super::{
-    ExtraOptions, Options, TARGETS,
+    Compare, TARGETS,
     contender::Contender,
     launch::Launch,
     memory,
@@ -65,8 +65,9 @@ enum Pass {
 
 pub(super) struct Session<'a> {
     programs: Programs,
-    options: &'a Options,
-    extra: &'a ExtraOptions,
+    flags: &'a Compare,
+    /// A signal stops the comparison, which then cleans up.
+    signals: Signals,
     on_progress: &'a mut dyn FnMut(&str),
     /// The systems of the current stage that are running.
     running: BTreeMap<System, Contender>,
@@ -82,14 +83,14 @@ pub(super) struct Session<'a> {
 
 impl<'a> Session<'a> {
     pub(super) fn new(
-        options: &'a Options,
-        extra: &'a ExtraOptions,
+        flags: &'a Compare,
+        signals: Signals,
         on_progress: &'a mut dyn FnMut(&str),
     ) -> Result<Self, BenchError> {
         Ok(Self {
-            programs: Programs::new(options, extra)?,
-            options,
-            extra,
+            programs: Programs::new(flags)?,
+            flags,
+            signals,
             on_progress,
             running: BTreeMap::new(),
             volumes: None,
@@ -113,7 +114,7 @@ impl<'a> Session<'a> {
                 Stage::Drivers | Stage::Archives => self.side_by_side(stage, &mut outcomes)?,
                 Stage::Production(_) if outcomes.is_empty() => {}
                 Stage::Production(deployment) => {
-                    match Volumes::mount(deployment, self.options.is_quick) {
+                    match Volumes::mount(deployment, self.flags.quick) {
                         Ok(volumes) => self.volumes = Some(volumes),
                         Err(error) => {
                             (self.on_progress)(&format!("skipping a production cluster: {error}"));
@@ -135,21 +136,21 @@ impl<'a> Session<'a> {
     }
 
     fn is_selected(&self, row: &Row) -> bool {
-        let selected = &self.options.rows;
+        let selected = &self.flags.rows;
         selected.is_empty() || selected.iter().any(|name| name == row.name)
     }
 
     /// Returns whether a scenario runs only because of its targets. What they do not need is then
     /// left out, to save time.
     fn is_only_for_targets(&self, row: &Row) -> bool {
-        let wants_targets = self.options.rows.iter().any(|name| name == TARGETS);
+        let wants_targets = self.flags.rows.iter().any(|name| name == TARGETS);
         wants_targets && !row.targets.is_empty() && !self.is_selected(row)
     }
 
     /// Keeps all systems running. Each sleeps while another is being measured.
     fn side_by_side(&mut self, stage: Stage, outcomes: &mut [Outcome]) -> Result<(), BenchError> {
         for outcome in outcomes {
-            for round in 0..self.options.rounds {
+            for round in 0..self.flags.rounds {
                 for system in System::all(stage, round) {
                     self.take_turn(system, outcome, round)?;
                 }
@@ -161,7 +162,7 @@ impl<'a> Session<'a> {
 
     /// Restarts each system in each round, because they would compete for the cores.
     fn one_at_a_time(&mut self, stage: Stage, outcomes: &mut [Outcome]) -> Result<(), BenchError> {
-        for round in 0..self.options.rounds {
+        for round in 0..self.flags.rounds {
             if matches!(stage, Stage::Embedded | Stage::Scale) {
                 for outcome in &mut *outcomes {
                     for system in System::all(stage, round) {
@@ -208,7 +209,7 @@ impl<'a> Session<'a> {
                     self.stop_all();
                 }
                 let result = self.run_pass(system, entrant, pass, outcome);
-                rig::check(self.options.signals.as_ref())?;
+                rig::check(Some(&self.signals))?;
                 if let Err(error) = result {
                     let error = match self.running.remove(&system) {
                         Some(mut contender) => contender.explain(error),
@@ -235,13 +236,13 @@ impl<'a> Session<'a> {
             return Vec::new();
         }
         let mut passes = vec![Pass::Measure];
-        if round + 1 < self.options.rounds || row.metric == Metric::Outage {
+        if round + 1 < self.flags.rounds || row.metric == Metric::Outage {
             return passes;
         }
         if row.metric == Metric::Result && !self.is_only_for_targets(row) {
             passes.push(Pass::CountSystemCalls);
         }
-        if self.extra.profiles && entrant.label == System::Taranis.label(row.stage) {
+        if self.flags.profile && entrant.label == System::Taranis.label(row.stage) {
             passes.push(Pass::Profile);
         }
         passes
@@ -254,11 +255,11 @@ impl<'a> Session<'a> {
         pass: Pass,
         outcome: &mut Outcome,
     ) -> Result<(), BenchError> {
-        let (row, mut timeout) = (outcome.row, self.extra.timeout);
+        let (row, mut timeout) = (outcome.row, self.flags.timeout());
         if row.stage == Stage::Scale {
             timeout = timeout.saturating_add(SCALE_TIME);
         }
-        let (command, is_quick) = (self.command(entrant), self.options.is_quick);
+        let (command, is_quick) = (self.command(entrant), self.flags.quick);
         let Some(contender) = self.contender(system, row, row.setup.of(entrant.column))? else {
             return Ok(());
         };
@@ -323,7 +324,7 @@ impl<'a> Session<'a> {
             Entry::Occupied(running) => return Ok(Some(running.into_mut())),
             Entry::Vacant(place) => place,
         };
-        let (settings, timeout) = (&self.extra.settings, self.extra.timeout);
+        let (settings, timeout) = (&self.flags.set, self.flags.timeout());
         let launch = Launch::new(
             &self.programs,
             system,
@@ -361,7 +362,7 @@ impl<'a> Session<'a> {
         let stream = self.next_stream;
         self.next_stream += 2;
         let quick = match program {
-            _ if !self.options.is_quick => "",
+            _ if !self.flags.quick => "",
             "scale" => &format!("{QUICK} divisor=200"),
             _ => QUICK,
         };

@@ -15,12 +15,12 @@ use taranis_cluster::{admin::output::grouped, program::number};
 use super::{
     interval_log::{self, LoggedRate},
     schedule::RATES,
-    sweep,
 };
 use crate::{
     chart::{Chart, Curve, Stroke},
     error::BenchError,
     picture,
+    report::write_file,
 };
 
 /// The limits of the legend.
@@ -74,7 +74,7 @@ impl Plot {
             }
         });
         let svg = svg.map_err(BenchError::Settings)?;
-        sweep::write(&self.out, &svg.expect("every run has latencies"))
+        write_file(&self.out, &svg.expect("every run has latencies"))
     }
 
     fn read(&self) -> Result<Vec<Run>, String> {

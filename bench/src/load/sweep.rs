@@ -1,14 +1,8 @@
 //! Collects the results of several rates, and writes them as a table and as files.
 
-use std::{
-    fmt::Write as _,
-    path::{Path, PathBuf},
-};
+use std::{fmt::Write as _, path::PathBuf};
 
-use taranis_cluster::{
-    admin::output::{grouped, time},
-    program::ResultFile,
-};
+use taranis_cluster::admin::output::{grouped, time};
 use taranis_runtime::{
     io::permissions::create_directories,
     pin::{self, Core},
@@ -17,7 +11,13 @@ use taranis_runtime::{
 use super::{
     RateResult, Recorder, Schedule, charts, interval_log, intervals::Intervals, step::Step,
 };
-use crate::{affinity::on_cores, error::BenchError, hgrm, measured::LONGEST_NS};
+use crate::{
+    affinity::on_cores,
+    error::BenchError,
+    hgrm,
+    measured::LONGEST_NS,
+    report::{prepare_file, write_file},
+};
 
 const CHARTS: [&str; 2] = ["latency-by-rate.svg", "latency-over-time.svg"];
 /// The title and the width of each column before the verdict.
@@ -72,7 +72,7 @@ impl Sweep {
     pub fn with_folder(folder: impl Into<PathBuf>) -> Result<Self, BenchError> {
         let folder = folder.into();
         create_directories(&folder).map_err(BenchError::system(folder.display().to_string()))?;
-        prepare(&folder.join(CHARTS[0]))?;
+        prepare_file(&folder.join(CHARTS[0]))?;
         Ok(Self {
             folder: Some(folder),
             ..Self::new()
@@ -113,10 +113,10 @@ impl Sweep {
         if let Some(folder) = &self.folder {
             let name = format!("rate-{}.hgrm", result.rate());
             let distribution = hgrm::text(result.latencies().histogram());
-            write(&folder.join(name), &distribution)?;
+            write_file(&folder.join(name), &distribution)?;
             let charts = [charts::by_rate, charts::over_time].map(|draw| draw(&self.results));
             for (name, svg) in CHARTS.into_iter().zip(charts) {
-                svg.map_or(Ok(()), |svg| write(&folder.join(name), &svg))?;
+                svg.map_or(Ok(()), |svg| write_file(&folder.join(name), &svg))?;
             }
         }
         Ok(result)
@@ -164,16 +164,6 @@ fn latency(ns: u64) -> String {
         LONGEST_NS.. => format!(">{}", time(LONGEST_NS)),
         _ => time(ns),
     }
-}
-
-fn prepare(path: &Path) -> Result<ResultFile, BenchError> {
-    ResultFile::prepare(path).map_err(BenchError::system(path.display().to_string()))
-}
-
-/// Replaces a file, so that a reader never sees a part of it.
-pub(super) fn write(path: &Path, text: &str) -> Result<(), BenchError> {
-    let written = prepare(path)?.write(text);
-    written.map_err(BenchError::system(path.display().to_string()))
 }
 
 #[cfg(test)]
