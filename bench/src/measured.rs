@@ -7,20 +7,13 @@ pub(crate) const LONGEST_NS: u64 = 60_000_000_000;
 
 /// The numbers of heap allocations during a measurement, after its warm-up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Allocated {
+pub(crate) struct Allocated {
     /// Allocations by the thread that sends and measures.
-    pub near: u64,
+    pub(crate) near: u64,
     /// Allocations by the thread that echoes or receives.
-    pub far: u64,
+    pub(crate) far: u64,
     /// Allocations by all other threads, such as the embedded driver and the client conductor.
-    pub others: u64,
-}
-
-impl Allocated {
-    /// Returns whether neither the sending nor the receiving thread allocated.
-    pub fn is_none_on_the_path(&self) -> bool {
-        self.near == 0 && self.far == 0
-    }
+    pub(crate) others: u64,
 }
 
 /// A histogram of round-trip times.
@@ -68,23 +61,23 @@ impl Trips {
 
 /// The result of a throughput measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Flow {
+pub(crate) struct Flow {
     /// The number of messages received.
-    pub messages: u64,
+    pub(crate) messages: u64,
     /// The number of payload bytes received.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// The time from the first measured message to the last.
-    pub elapsed_ns: u64,
+    pub(crate) elapsed_ns: u64,
 }
 
 impl Flow {
     /// Returns the throughput in messages per second.
-    pub fn messages_per_second(&self) -> f64 {
+    pub(crate) fn messages_per_second(&self) -> f64 {
         per_second(self.messages, self.elapsed_ns)
     }
 
     /// Returns the throughput in payload bytes per second.
-    pub fn bytes_per_second(&self) -> f64 {
+    pub(crate) fn bytes_per_second(&self) -> f64 {
         per_second(self.bytes, self.elapsed_ns)
     }
 }

@@ -17,35 +17,39 @@ use crate::{
     json::{self, Json},
     measured::{Allocated, Flow, Trips},
     picture::{self, Curve},
-    settings::{Program, Settings},
+    round_trip::Plan,
+    settings::{Channel, Program},
 };
 
 const NAME_WIDTH: usize = 36;
 
 /// The results of a benchmark run.
 #[derive(Clone, Debug)]
-pub struct Report {
-    /// The settings of the run.
-    pub settings: Settings,
+pub(crate) struct Report {
+    pub(crate) program: Program,
+    pub(crate) channel: Channel,
+    pub(crate) plan: Plan,
+    /// The name of the idle strategy.
+    pub(crate) idle: String,
     /// The cores to which the two threads were pinned.
-    pub cores: Option<[Core; 2]>,
+    pub(crate) cores: Option<[Core; 2]>,
     /// The driver's I/O backend, or `None` for an external driver.
-    pub backend: Option<&'static str>,
+    pub(crate) backend: Option<&'static str>,
     /// The measurement through the driver.
-    pub run: Row,
+    pub(crate) run: Row,
     /// The baseline measurements, without a driver.
-    pub floor: Vec<Row>,
+    pub(crate) floor: Vec<Row>,
     /// The allocations during the driver measurement. The baselines are not included.
-    pub allocated: Allocated,
+    pub(crate) allocated: Allocated,
 }
 
 /// One line of the report.
 #[derive(Clone, Debug)]
-pub struct Row {
+pub(crate) struct Row {
     /// The name of the measurement.
-    pub name: String,
+    pub(crate) name: String,
     /// The result of the measurement.
-    pub measurement: Measurement,
+    pub(crate) measurement: Measurement,
 }
 
 impl Row {
@@ -65,7 +69,7 @@ impl Row {
 
 /// The result of a measurement.
 #[derive(Clone, Debug)]
-pub enum Measurement {
+pub(crate) enum Measurement {
     /// The latencies that `rtt` measured.
     Trips(Trips),
     /// The throughput that `throughput` measured.
@@ -145,12 +149,12 @@ impl Measurement {
 impl Report {
     /// Returns whether the run passed, which requires that neither the sending nor the receiving
     /// thread allocated after the warm-up.
-    pub fn holds(&self) -> bool {
-        self.allocated.is_none_on_the_path()
+    pub(crate) fn holds(&self) -> bool {
+        self.allocated.near == 0 && self.allocated.far == 0
     }
 
     /// Formats the report as a short text table.
-    pub fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         let mut text = format!(
             "\n{}\n\n  {:NAME_WIDTH$}{}\n",
             self.headline(),
@@ -177,7 +181,7 @@ impl Report {
 
     /// Draws the latency percentiles of the run and its baselines. Returns `None` if there are too
     /// few round trips.
-    pub fn to_svg(&self) -> Option<String> {
+    pub(crate) fn to_svg(&self) -> Option<String> {
         picture::svg(self.headline().lines().next()?, self.curves())
     }
 
@@ -191,20 +195,11 @@ impl Report {
     }
 
     fn headline(&self) -> String {
-        let Settings {
-            program,
-            channel,
-            messages,
-            size,
-            rate,
-            idle_name,
-            ..
-        } = &self.settings;
-        let (what, pace) = match (program, rate) {
-            (Program::Throughput, _) => ("Throughput", "at the maximum rate".to_owned()),
-            (Program::RoundTrip, None) => ("Round trips", "one after another".to_owned()),
-            (Program::RoundTrip, Some(rate)) => {
-                let rate = grouped(*rate);
+        let (what, pace) = match self.program {
+            Program::Throughput => ("Throughput", "at the maximum rate".to_owned()),
+            Program::RoundTrip { rate: None } => ("Round trips", "one after another".to_owned()),
+            Program::RoundTrip { rate: Some(rate) } => {
+                let rate = grouped(rate);
                 let pace = format!("{rate} a second, each timed from when it was due");
                 ("Round trips", pace)
             }
@@ -214,17 +209,18 @@ impl Report {
             |[near, far]| format!("cores {} and {}", near.0, far.0),
         );
         let backend = self.backend.unwrap_or("the driver's own");
-        let channel = channel.name().to_ascii_uppercase();
-        let messages = grouped(*messages);
-        let size = grouped(*size as u64);
+        let channel = self.channel.name().to_ascii_uppercase();
+        let messages = grouped(self.plan.messages);
+        let size = grouped(self.plan.size as u64);
+        let idle = &self.idle;
         format!(
-            "{what} over {channel}: {messages} messages of {size} bytes, {pace}\n  {cores}; idle strategy {idle_name}; I/O {backend}"
+            "{what} over {channel}: {messages} messages of {size} bytes, {pace}\n  {cores}; idle strategy {idle}; I/O {backend}"
         )
     }
 
     fn heads(&self) -> String {
-        match self.settings.program {
-            Program::RoundTrip => {
+        match self.program {
+            Program::RoundTrip { .. } => {
                 let heads = QUANTILES.iter().map(|(head, _, _)| *head).chain(["max"]);
                 heads.map(|head| format!("{head:>9}")).collect()
             }
@@ -233,21 +229,20 @@ impl Report {
     }
 
     /// Formats the report as one line of JSON. Times are in nanoseconds.
-    pub fn to_json(&self) -> String {
-        let settings = &self.settings;
+    pub(crate) fn to_json(&self) -> String {
         let cores = self.cores.map(|cores| cores.map(|core| core.0));
         let floor = self.floor.iter().map(|row| self.floor_json(row));
         let Allocated { near, far, others } = self.allocated;
         let allocations = [("near", near), ("far", far), ("others", others)];
         let allocations = allocations.map(|(key, count)| (key, json::value(count)));
         let all = json::object([
-            ("program", json::value(settings.program.name())),
-            ("channel", json::value(settings.channel.name())),
-            ("messages", json::value(settings.messages)),
-            ("warmup", json::value(settings.warmup)),
-            ("size", json::value(settings.size)),
-            ("rate", json::value(settings.rate)),
-            ("idle", json::value(&settings.idle_name)),
+            ("program", json::value(self.program.name())),
+            ("channel", json::value(self.channel.name())),
+            ("messages", json::value(self.plan.messages)),
+            ("warmup", json::value(self.plan.warmup)),
+            ("size", json::value(self.plan.size)),
+            ("rate", json::value(self.program.rate())),
+            ("idle", json::value(&self.idle)),
             ("cores", json::value(cores)),
             ("io", json::value(self.backend)),
             ("run", json::object(self.run.measurement.json())),
@@ -268,7 +263,7 @@ impl Report {
     ///
     /// # Errors
     /// Returns [`BenchError::System`] with the path of a file that cannot be written.
-    pub fn write_hgrm(&self, file: &Path) -> Result<(), BenchError> {
+    pub(crate) fn write_hgrm(&self, file: &Path) -> Result<(), BenchError> {
         let floors = self.floor.iter();
         let floors = floors.map(|row| (row, beside(file, &format!("floor-{}", row.slug("-")))));
         for (row, path) in [(&self.run, file.to_owned())].into_iter().chain(floors) {
@@ -303,7 +298,8 @@ fn beside(file: &Path, what: &str) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::Channel;
+
+    const ROUND_TRIP: Program = Program::RoundTrip { rate: None };
 
     fn trips(ns: u64) -> Measurement {
         let mut trips = Trips::new();
@@ -320,22 +316,11 @@ mod tests {
     }
 
     fn report(program: Program, run: Measurement, floor: Measurement) -> Report {
-        let settings = Settings {
+        Report {
             program,
             channel: Channel::Udp,
-            messages: 1_000,
-            warmup: 100,
-            rate: None,
-            size: 32,
-            idle_name: "yield".to_owned(),
-            cores: None,
-            driver: None,
-            floor: true,
-            hgrm: None,
-            signals: None,
-        };
-        Report {
-            settings,
+            plan: Plan::new((100, 1_000), 32, None),
+            idle: "yield".to_owned(),
             cores: Some([Core(0), Core(3)]),
             backend: Some("plain"),
             run: Row::new("taranis udp", run),
@@ -350,7 +335,7 @@ mod tests {
 
     #[test]
     fn round_trips_are_compared_with_the_floor_by_their_medians() {
-        let report = report(Program::RoundTrip, trips(1_000), trips(500));
+        let report = report(ROUND_TRIP, trips(1_000), trips(500));
         let text = report.to_text();
         let floor = text
             .lines()
@@ -387,7 +372,7 @@ mod tests {
 
     #[test]
     fn an_allocation_on_the_path_breaks_the_budget_and_one_elsewhere_does_not() {
-        let mut report = report(Program::RoundTrip, trips(1), trips(1));
+        let mut report = report(ROUND_TRIP, trips(1), trips(1));
         assert!(report.holds());
         report.allocated.far = 1;
         assert!(!report.holds());

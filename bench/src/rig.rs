@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use crate::{
     aeron_wire::AeronWire,
     error::BenchError,
-    settings::{Channel, Settings},
+    settings::{Channel, Settings, idle_strategy},
     stopwatch::Stopwatch,
 };
 
@@ -46,17 +46,22 @@ pub(crate) struct Rig {
     /// The outbound stream id. Replies use `stream_id + 1`.
     stream_id: i32,
     clock: Stopwatch,
-    signals: Option<Signals>,
+    signals: Signals,
 }
 
 impl Rig {
     /// Connects a client to the configured driver, or starts an embedded driver if there is none.
-    pub(crate) fn start(settings: &Settings, clock: Stopwatch) -> Result<Self, BenchError> {
+    pub(crate) fn start(
+        settings: &Settings,
+        signals: Signals,
+        clock: Stopwatch,
+    ) -> Result<Self, BenchError> {
         let (own, place, dir) = match &settings.driver {
             Some(dir) => (None, None, dir.clone()),
             None => {
                 let place = ScratchDir::make()?;
-                let node = driver(settings.channel, settings.idle()?, place.0.path());
+                let idle = idle_strategy(&settings.idle)?;
+                let node = driver(settings.channel, idle, place.0.path());
                 let mut builder = NodeBuilder::without_signals();
                 builder.add_driver(&node)?;
                 let dir = node.aeron_dir();
@@ -76,7 +81,7 @@ impl Rig {
             channel,
             stream_id: DEFAULT_STREAM_ID,
             clock,
-            signals: settings.signals.clone(),
+            signals,
         })
     }
 
@@ -93,7 +98,7 @@ impl Rig {
             channel,
             stream_id,
             clock,
-            signals: None,
+            signals: Signals::default(),
         })
     }
 
@@ -104,7 +109,7 @@ impl Rig {
 
     /// Fails if a signal was received or the embedded driver has stopped.
     pub(crate) fn check(&self) -> Result<(), BenchError> {
-        check(self.signals.as_ref())?;
+        check(&self.signals)?;
         match self.own.as_ref().and_then(Running::reason) {
             None => Ok(()),
             Some(HaltReason { by, why }) => Err(BenchError::DriverEnded { by, why }),
@@ -232,8 +237,8 @@ fn client(dir: PathBuf) -> Result<Client, BenchError> {
 }
 
 /// Fails if a termination signal was received.
-pub(crate) fn check(signals: Option<&Signals>) -> Result<(), BenchError> {
-    match signals.and_then(Signals::raised) {
+pub(crate) fn check(signals: &Signals) -> Result<(), BenchError> {
+    match signals.raised() {
         None => Ok(()),
         Some(signal) => Err(BenchError::Interrupted(signal)),
     }

@@ -1,14 +1,19 @@
 //! Performs one benchmark run, which measures the baseline and then the driver.
 
+use std::{path::Path, process::ExitCode};
+
+use taranis_cluster::program::CliOutput;
+use taranis_runtime::signals::Signals;
+
 use crate::{
     error::BenchError,
     floor,
     measured::{Allocated, Flow},
     pair::Pair,
-    report::{Measurement, Report, Row},
+    report::{Measurement, Report, Row, prepare_file},
     rig::{self, Rig},
     round_trip::{self, Plan},
-    settings::{Channel, Program, Settings},
+    settings::{Channel, Program, Settings, idle_strategy},
     stopwatch::Stopwatch,
     throughput,
 };
@@ -20,113 +25,126 @@ const FLOOR_TRIPS_MAX: u64 = 100_000;
 /// The maximum number of datagrams in a throughput baseline, which take about half a second.
 const FLOOR_DATAGRAMS_MAX: u64 = 100_000;
 
-/// Runs the benchmark that `settings` describes, and reports progress through `on_progress`. The
-/// process's global allocator must be a
+/// Runs a benchmark and prints its report. `hgrm` and `svg` name files for its latency distribution.
+/// The process's global allocator must be a
 /// [`CountingAllocator`](taranis_runtime::testing::CountingAllocator).
 ///
 /// # Errors
 /// Returns [`BenchError`] if the settings are invalid or a measurement fails.
-pub fn run(settings: &Settings, on_progress: &mut dyn FnMut(&str)) -> Result<Report, BenchError> {
-    run_beside_idle_streams(settings, 0, on_progress)
+pub fn run(
+    program: Program,
+    settings: &Settings,
+    hgrm: Option<&Path>,
+    svg: Option<&Path>,
+    cli: CliOutput,
+) -> Result<ExitCode, BenchError> {
+    // Install the signal handlers before creating anything that needs cleaning up.
+    let signals = Signals::take_over().map_err(BenchError::system("signal handlers"))?;
+    // Check that the output files are writable before measuring, not afterwards.
+    let prepare = |path: Option<&Path>| path.map(prepare_file).transpose();
+    prepare(hgrm)?;
+    let (json, svg) = (prepare(settings.json.as_deref())?, prepare(svg)?);
+    let report = measure(program, settings, &signals, &mut |what| {
+        cli.note(&format!("measuring: {what}"));
+    })?;
+    cli.print(&report.to_text())?;
+    if let Some(file) = hgrm {
+        report.write_hgrm(file)?;
+    }
+    if let Some(file) = json {
+        file.write(&report.to_json())
+            .map_err(BenchError::system("--json"))?;
+    }
+    match (svg, report.to_svg()) {
+        (Some(file), Some(svg)) => file.write(&svg).map_err(BenchError::system("--svg"))?,
+        (Some(_), None) => cli.note("--svg: too few round trips for a drawing"),
+        (None, _) => {}
+    }
+    if report.holds() {
+        return Ok(ExitCode::SUCCESS);
+    }
+    cli.print_error("the sending or receiving thread allocated memory after the warm-up");
+    Ok(ExitCode::FAILURE)
 }
 
-/// Runs the benchmark like [`run`], but with `idle_streams` more streams that carry no messages.
-/// Unless that number is 0, the same measurement without them comes first, and is reported as a
-/// baseline.
-///
-/// # Errors
-/// Returns `BenchError` if the settings are invalid or a measurement fails.
-pub fn run_beside_idle_streams(
+/// Takes all measurements of a run. If it has idle streams, the same measurement without them comes
+/// first, and is reported as a baseline.
+fn measure(
+    program: Program,
     settings: &Settings,
-    idle_streams: u16,
+    signals: &Signals,
     on_progress: &mut dyn FnMut(&str),
 ) -> Result<Report, BenchError> {
-    settings.check()?;
+    let (channel, plan) = (settings.channel, settings.plan(program));
     let pair = Pair {
         cores: settings.pins()?,
-        idle: settings.idle()?,
+        idle: idle_strategy(&settings.idle)?,
         clock: Stopwatch::new(),
-        watch: &|| rig::check(settings.signals.as_ref()),
+        watch: &|| rig::check(signals),
     };
     // Measure the baselines before starting the driver, which would compete for the CPU.
-    let mut floor = match (settings.floor, settings.program) {
-        (false, _) => Vec::new(),
-        (true, Program::RoundTrip) => round_trip_floor(&pair, settings, on_progress)?,
-        (true, Program::Throughput) => throughput_floor(&pair, settings, on_progress)?,
+    let mut floor = match program {
+        _ if !settings.floor => Vec::new(),
+        Program::RoundTrip { .. } => round_trip_floor(&pair, channel, plan, on_progress)?,
+        Program::Throughput => throughput_floor(&pair, channel, plan, on_progress)?,
     };
-    let name = format!("taranis {}", settings.channel.name());
+    let name = format!("taranis {}", channel.name());
     on_progress(&name);
-    let mut rig = Rig::start(settings, pair.clock)?;
-    let backend = rig.backend();
-    let measure = |rig: &mut Rig| match settings.program {
-        Program::RoundTrip => round_trips(pair, settings, rig),
-        Program::Throughput => one_way(pair, settings, rig),
-    };
+    let mut rig = Rig::start(settings, signals.clone(), pair.clock)?;
+    let measure = |rig: &mut Rig| through_driver(program, pair, plan, rig);
+    let idle_streams = settings.idle_streams;
     if idle_streams > 0 {
         floor.insert(0, Row::new("no idle streams", measure(&mut rig)?.0));
         on_progress(&format!("{name} beside {idle_streams} idle streams"));
     }
-    let _idle = rig.idle_streams(settings.channel, idle_streams)?;
+    let _idle = rig.idle_streams(channel, idle_streams)?;
     let (measurement, allocated) = measure(&mut rig)?;
     Ok(Report {
-        settings: settings.clone(),
+        program,
+        channel,
+        plan,
+        idle: settings.idle.clone(),
         cores: pair.cores,
-        backend,
+        backend: rig.backend(),
         run: Row { name, measurement },
         floor,
         allocated,
     })
 }
 
-fn round_trips(
+fn through_driver(
+    program: Program,
     pair: Pair<'_>,
-    settings: &Settings,
+    plan: Plan,
     rig: &mut Rig,
 ) -> Result<(Measurement, Allocated), BenchError> {
+    if program == Program::Throughput {
+        let (publication, subscription) = rig.one_way()?;
+        let watch = &|| rig.check();
+        let pair = Pair { watch, ..pair };
+        let (flow, allocated) = throughput::through(&pair, plan, publication, subscription)?;
+        return Ok((Measurement::Flow(flow), allocated));
+    }
     let (near, far) = rig.wires()?;
-    let watch = || rig.check();
-    let pair = Pair {
-        watch: &watch,
-        ..pair
-    };
-    let plan = Plan::new(
-        (settings.warmup, settings.messages),
-        settings.size,
-        settings.rate,
-    );
-    let (trips, allocated) = round_trip::measure(&pair, plan, near, far)?;
+    let watch = &|| rig.check();
+    let (trips, allocated) = round_trip::measure(&Pair { watch, ..pair }, plan, near, far)?;
     Ok((Measurement::Trips(trips), allocated))
-}
-
-fn one_way(
-    pair: Pair<'_>,
-    settings: &Settings,
-    rig: &mut Rig,
-) -> Result<(Measurement, Allocated), BenchError> {
-    let (publication, subscription) = rig.one_way()?;
-    let watch = || rig.check();
-    let pair = Pair {
-        watch: &watch,
-        ..pair
-    };
-    let plan = Plan::new((settings.warmup, settings.messages), settings.size, None);
-    let (flow, allocated) = throughput::through(&pair, plan, publication, subscription)?;
-    Ok((Measurement::Flow(flow), allocated))
 }
 
 /// Measures the latency baselines. They keep one message in flight, even if the run has a rate.
 fn round_trip_floor(
     pair: &Pair<'_>,
-    settings: &Settings,
+    channel: Channel,
+    Plan { messages, size, .. }: Plan,
     on_progress: &mut dyn FnMut(&str),
 ) -> Result<Vec<Row>, BenchError> {
-    let count = settings.messages.min(FLOOR_TRIPS_MAX);
+    let count = messages.min(FLOOR_TRIPS_MAX);
     let mut rows = Vec::new();
-    if settings.channel == Channel::Udp {
+    if channel == Channel::Udp {
         let name = "UDP socket";
         on_progress(name);
         let (near, far) = floor::UdpWire::pair()?;
-        let plan = Plan::new((count / 10, count), settings.size, None);
+        let plan = Plan::new((count / 10, count), size, None);
         let (trips, _) = round_trip::measure(pair, plan, near, far)?;
         rows.push(Row::new(name, Measurement::Trips(trips)));
     }
@@ -139,7 +157,8 @@ fn round_trip_floor(
 
 fn throughput_floor(
     pair: &Pair<'_>,
-    settings: &Settings,
+    channel: Channel,
+    Plan { messages, size, .. }: Plan,
     on_progress: &mut dyn FnMut(&str),
 ) -> Result<Vec<Row>, BenchError> {
     let plan = |count: u64, size| Plan::new((count / 10, count), size, None);
@@ -149,17 +168,17 @@ fn throughput_floor(
         rows.push(Row::new(name, Measurement::Flow(measure()?)));
         Ok::<_, BenchError>(())
     };
-    if settings.channel == Channel::Udp {
-        let count = settings.messages.min(FLOOR_DATAGRAMS_MAX);
+    if channel == Channel::Udp {
+        let count = messages.min(FLOOR_DATAGRAMS_MAX);
         row("UDP socket, a datagram each", &|| {
-            floor::datagrams(pair, plan(count, settings.size))
+            floor::datagrams(pair, plan(count, size))
         })?;
         row("UDP socket, full datagrams", &|| {
             floor::datagrams(pair, plan(count, MTU))
         })?;
     }
     row("cache lines", &|| {
-        floor::ring_throughput(pair, plan(settings.messages, settings.size))
+        floor::ring_throughput(pair, plan(messages, size))
     })?;
     Ok(rows)
 }

@@ -209,7 +209,7 @@ impl<'a> Session<'a> {
                     self.stop_all();
                 }
                 let result = self.run_pass(system, entrant, pass, outcome);
-                rig::check(Some(&self.signals))?;
+                rig::check(&self.signals)?;
                 if let Err(error) = result {
                     let error = match self.running.remove(&system) {
                         Some(mut contender) => contender.explain(error),
