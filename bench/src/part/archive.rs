@@ -66,7 +66,7 @@ pub(super) fn client(site: &Site, channel: &str) -> Result<(), BenchError> {
             archive_client.replay_from_disk(&site.disk, command.plan)
         }
         Program::Replay => archive_client.replay(command.plan),
-        Program::RoundTrip => archive_client.time_to_record(command.plan),
+        Program::Rtt => archive_client.time_to_record(command.plan),
         Program::ReplayInPlace => archive_client.read_in_place(&site.disk, command.plan),
         _ => archive_client.record(command.plan, command.amount),
     })

@@ -43,15 +43,15 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
     match command.program {
         Program::Throughput => throughput(pair, command, &mut attach()?),
         Program::BatchThroughput => batch::throughput(pair, plan, &mut attach()?),
-        Program::RoundTrip => {
+        Program::Rtt => {
             let mut rig = attach()?;
             let (near, far) = rig.wires()?;
             timed::round_trips(pair, plan, || Ok(near), || Ok(far))
         }
         Program::Gaps => gaps::through_driver(site, command),
-        Program::InvokedRoundTrip => streams::round_trips(pair, site, command),
+        Program::InvokedRtt => streams::round_trips(pair, site, command),
         Program::InvokedThroughput => streams::throughput(pair, site, command),
-        Program::OneThreadRoundTrip => streams::round_trips_on_one_thread(pair, site, command),
+        Program::OneThreadRtt => streams::round_trips_on_one_thread(pair, site, command),
         Program::OneThreadThroughput => streams::throughput_on_one_thread(pair, site, command),
         Program::DriverCycles => streams::empty_cycles(pair, site, command),
         Program::OneMember if command.case == "timing" => members::timing::cost(pair, site, plan),
@@ -71,12 +71,12 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
         Program::BareAppends => bare::file::appends(pair, disk, plan),
         Program::BareReads => bare::file::reads(disk, plan),
         Program::BareMappedReads => bare::file::mapped_reads(disk, plan),
-        Program::BareRoundTrip => bare::trips::through_one_thread(pair, plan),
-        Program::BareInvokedRoundTrip => {
+        Program::BareRtt => bare::trips::through_one_thread(pair, plan),
+        Program::BareInvokedRtt => {
             let (near, far) = UdpWire::pair()?;
             timed::round_trips(pair, plan, || Ok(near), || Ok(far))
         }
-        Program::BareOneThreadRoundTrip => bare::trips::on_one_thread(pair, plan),
+        Program::BareOneThreadRtt => bare::trips::on_one_thread(pair, plan),
         Program::BareCycles => bare::trips::empty_cycles(pair, plan),
         Program::BareGaps => gaps::on_bare_sockets(plan),
         Program::BareOneMember if command.case == "synced" => {

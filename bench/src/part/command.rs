@@ -1,26 +1,27 @@
 //! The text commands that describe a measurement. The benchmark clients of all implementations
 //! share this format.
 
+use clap::ValueEnum;
 use taranis_runtime::pin::Core;
 
 use crate::{error::BenchError, settings::MESSAGE_MIN};
 
-/// The kind of benchmark to run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The kind of benchmark to run. Its name, in kebab case, is the first word of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Program {
     /// One-way throughput. For an archive, it is the throughput of recording.
     Throughput,
     /// Throughput with batch offers and block reads.
     BatchThroughput,
     /// For an archive, the time from an offer to its recorded position.
-    RoundTrip,
+    Rtt,
     /// The time of a burst over a long link with losses.
     Gaps,
     /// Round trips between two drivers that run on the two measuring threads.
-    InvokedRoundTrip,
+    InvokedRtt,
     InvokedThroughput,
     /// Round trips between two drivers that run on the same measuring thread.
-    OneThreadRoundTrip,
+    OneThreadRtt,
     OneThreadThroughput,
     /// The duty cycles without work of a driver.
     DriverCycles,
@@ -56,9 +57,9 @@ pub(super) enum Program {
     BareAppends,
     BareReads,
     BareMappedReads,
-    BareRoundTrip,
-    BareInvokedRoundTrip,
-    BareOneThreadRoundTrip,
+    BareRtt,
+    BareInvokedRtt,
+    BareOneThreadRtt,
     BareCycles,
     BareGaps,
     BareOneMember,
@@ -66,52 +67,6 @@ pub(super) enum Program {
     BareLeaderApart,
     BareStalls,
 }
-
-const PROGRAMS: [(&str, Program); 40] = [
-    ("throughput", Program::Throughput),
-    ("batch-throughput", Program::BatchThroughput),
-    ("rtt", Program::RoundTrip),
-    ("gaps", Program::Gaps),
-    ("invoked-rtt", Program::InvokedRoundTrip),
-    ("invoked-throughput", Program::InvokedThroughput),
-    ("one-thread-rtt", Program::OneThreadRoundTrip),
-    ("one-thread-throughput", Program::OneThreadThroughput),
-    ("driver-cycles", Program::DriverCycles),
-    ("replay", Program::Replay),
-    ("replay-in-place", Program::ReplayInPlace),
-    ("outage", Program::Outage),
-    ("node-cycles", Program::NodeCycles),
-    ("one-member", Program::OneMember),
-    ("three-members", Program::ThreeMembers),
-    ("leader-apart", Program::LeaderApart),
-    ("sessions", Program::Sessions),
-    ("counts", Program::Counts),
-    ("stalls", Program::Stalls),
-    ("learner", Program::Learner),
-    ("change", Program::Change),
-    ("scale", Program::Scale),
-    ("bare-throughput", Program::BareThroughput),
-    ("bare-invoked-throughput", Program::BareInvokedThroughput),
-    (
-        "bare-one-thread-throughput",
-        Program::BareOneThreadThroughput,
-    ),
-    ("bare-lines", Program::BareLines),
-    ("bare-batches", Program::BareBatches),
-    ("bare-writes", Program::BareWrites),
-    ("bare-appends", Program::BareAppends),
-    ("bare-reads", Program::BareReads),
-    ("bare-mapped-reads", Program::BareMappedReads),
-    ("bare-rtt", Program::BareRoundTrip),
-    ("bare-invoked-rtt", Program::BareInvokedRoundTrip),
-    ("bare-one-thread-rtt", Program::BareOneThreadRoundTrip),
-    ("bare-cycles", Program::BareCycles),
-    ("bare-gaps", Program::BareGaps),
-    ("bare-one-member", Program::BareOneMember),
-    ("bare-three-members", Program::BareThreeMembers),
-    ("bare-leader-apart", Program::BareLeaderApart),
-    ("bare-stalls", Program::BareStalls),
-];
 
 /// A parsed command, which describes one measurement.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -213,10 +168,7 @@ impl Command {
         let refused = || BenchError::Settings(format!("invalid command {line:?}"));
         let mut words = line.split_whitespace();
         let name = words.next().ok_or_else(refused)?;
-        let (_, program) = PROGRAMS
-            .into_iter()
-            .find(|(known, _)| *known == name)
-            .ok_or_else(refused)?;
+        let program = Program::from_str(name, false).map_err(|_| refused())?;
         let mut command = Self {
             program,
             channel: "aeron:ipc".to_owned(),
@@ -291,7 +243,7 @@ mod tests {
     fn a_command_line_is_parsed_into_a_plan_and_an_invalid_one_is_refused() {
         let line = "rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=32..1376 warmup_ms=1 steady_ms=2 rate=5 cores=0,3";
         let command = Command::parse(line).unwrap();
-        assert_eq!(command.program, Program::RoundTrip);
+        assert_eq!(command.program, Program::Rtt);
         assert_eq!(command.channel, "aeron:udp?endpoint=127.0.0.1:0");
         assert_eq!(command.cores, Some([Core(0), Core(3)]));
         let plan = command.plan;
