@@ -3,7 +3,10 @@
 
 use taranis_transport::client::{Action, ExclusivePublication, Refused, Subscription};
 
-use crate::{error::BenchError, wire::Wire};
+use crate::{
+    error::BenchError,
+    wire::{Echoer, Wire},
+};
 
 /// The maximum number of fragments per poll.
 pub(crate) const FRAGMENTS: usize = 64;
@@ -33,7 +36,9 @@ impl Wire for AeronWire {
             .subscription
             .poll(FRAGMENTS, |fragment| take(fragment.payload)))
     }
+}
 
+impl Echoer for AeronWire {
     fn echo(&mut self) -> Result<usize, BenchError> {
         let publication = &mut self.publication;
         let (mut echoed, mut fault) = (0, None);

@@ -7,7 +7,7 @@ use crate::{
     error::BenchError,
     measured::{Allocated, Trips},
     pair::{Pair, Waiter},
-    wire::{Message, SequenceChecker, Wire},
+    wire::{Echoer, Message, SequenceChecker, Wire},
 };
 
 /// The number, size and rate of the messages in a measurement.
@@ -38,7 +38,7 @@ pub(crate) fn measure(
     pair: &Pair<'_>,
     plan: Plan,
     mut near: impl Wire + Send,
-    mut far: impl Wire + Send,
+    mut far: impl Echoer + Send,
 ) -> Result<(Trips, Allocated), BenchError> {
     let mut trips = Trips::new();
     let (near_count, far_count) = pair.run(
@@ -70,7 +70,7 @@ pub(crate) fn count(
     done.map(|()| (counted.here, counted.everywhere))
 }
 
-fn echo(far: &mut impl Wire, count: u64, waiter: &mut Waiter) -> Result<(), BenchError> {
+fn echo(far: &mut impl Echoer, count: u64, waiter: &mut Waiter) -> Result<(), BenchError> {
     let mut echoed = 0;
     while echoed < count {
         let work = far.echo()?;
@@ -178,10 +178,6 @@ mod tests {
             let held = std::mem::take(&mut self.held);
             held.iter().for_each(|message| take(message));
             Ok(held.len())
-        }
-
-        fn echo(&mut self) -> Result<usize, BenchError> {
-            Ok(1)
         }
     }
 

@@ -15,8 +15,12 @@ pub(crate) trait Wire {
 
     /// Passes each received message to `take` and returns the work count.
     fn receive(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError>;
+}
 
-    /// Echoes received messages, whole and in order, and returns how many were sent back.
+/// The far end of a round trip.
+pub(crate) trait Echoer {
+    /// Does whatever work is due and returns the work count. A [`Wire`] echoes received messages,
+    /// whole and in order, and returns how many were sent back.
     fn echo(&mut self) -> Result<usize, BenchError>;
 }
 

@@ -15,7 +15,7 @@ use crate::{
     pair::Pair,
     round_trip::Plan,
     throughput,
-    wire::{Message, SequenceChecker, Wire},
+    wire::{Echoer, Message, SequenceChecker, Wire},
 };
 
 /// The maximum datagram length.
@@ -85,7 +85,9 @@ impl Wire for UdpWire {
             None => Ok(0),
         }
     }
+}
 
+impl Echoer for UdpWire {
     fn echo(&mut self) -> Result<usize, BenchError> {
         let length = match self.unsent.take() {
             Some(length) => Some(length),

@@ -23,14 +23,14 @@ use super::{
     command::{Program, TimedPlan},
     print_line, serve,
     site::Site,
-    timed::{MessageCount, Pinger, round_trips_on_one_thread},
+    timed::{MessageCount, round_trips_on_one_thread},
 };
 use crate::{
     aeron_wire::{FRAGMENTS, taken},
     error::BenchError,
     pair::Pair,
     stopwatch::Stopwatch,
-    wire::{Message, read},
+    wire::{Message, Wire, read},
 };
 
 const CHANNEL: &str = "aeron:ipc?term-length=16m";
@@ -102,8 +102,8 @@ struct RecordedPings<'p> {
     message: Message,
 }
 
-impl Pinger for RecordedPings<'_> {
-    fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError> {
+impl Wire for RecordedPings<'_> {
+    fn send(&mut self, message: &[u8]) -> Result<bool, BenchError> {
         let is_taken = taken(self.publication.offer(message))?;
         let (end, stamp) = (self.publication.position(), read(message));
         self.unrecorded
@@ -111,7 +111,7 @@ impl Pinger for RecordedPings<'_> {
         Ok(is_taken)
     }
 
-    fn poll(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
+    fn receive(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
         let recorded = self.counter.recorded().ok_or_else(no_recording)?.position();
         let count = self.unrecorded.partition_point(|(end, _)| *end <= recorded);
         for (_, (number, due_ns)) in self.unrecorded.drain(..count) {

@@ -17,11 +17,14 @@ use nix::{
 };
 use taranis_runtime::mem::Word64;
 
-use super::{
-    command::TimedPlan,
-    timed::{self, Echoer, Pinger},
+use super::{command::TimedPlan, timed};
+use crate::{
+    error::BenchError,
+    measured::Trips,
+    pair::Pair,
+    stopwatch::Stopwatch,
+    wire::{Echoer, Wire},
 };
-use crate::{error::BenchError, measured::Trips, pair::Pair, stopwatch::Stopwatch};
 
 /// The pause of a neighbour between two syncs, and the length of what it appends before each.
 const SYNC_PAUSE: Duration = Duration::from_millis(10);
@@ -60,8 +63,8 @@ fn usage_error(errno: nix::Error) -> BenchError {
 }
 
 impl<E: Echoer> Echoer for Watched<'_, E> {
-    fn answer(&mut self) -> Result<usize, BenchError> {
-        let work = self.inner.answer()?;
+    fn echo(&mut self) -> Result<usize, BenchError> {
+        let work = self.inner.echo()?;
         // SYNC bench-watch
         let start_ns = self.start_ns.load_acquire().unsigned_abs();
         match (
@@ -95,7 +98,7 @@ impl<E> Drop for Watched<'_, E> {
 /// Runs round trips, and reports the far thread's duty cycles instead of their latencies. Meanwhile a
 /// neighbour syncs a file beside `disk`, and `visit` is called on a thread of its own. That must return
 /// once its argument does `true`.
-pub(super) fn measure<N: Pinger, F: Echoer>(
+pub(super) fn measure<N: Wire, F: Echoer>(
     (pair, plan, disk): (&Pair<'_>, TimedPlan, &Path),
     near: impl FnOnce() -> Result<N, BenchError> + Send,
     far: impl FnOnce() -> Result<F, BenchError> + Send,

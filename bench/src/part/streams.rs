@@ -17,7 +17,7 @@ use crate::{
     aeron_wire::AeronWire,
     error::BenchError,
     pair::Pair,
-    wire::{HEADER, Message, RUN_MAX, Wire},
+    wire::{Echoer, HEADER, Message, RUN_MAX, Wire},
 };
 
 const SIDES: [&str; 2] = ["near", "far"];
@@ -250,7 +250,9 @@ impl Wire for Side {
         cycle(&mut self.driver)?;
         self.streams.wire.receive(take)
     }
+}
 
+impl Echoer for Side {
     fn echo(&mut self) -> Result<usize, BenchError> {
         cycle(&mut self.driver)?;
         let echoed = self.streams.wire.echo()?;

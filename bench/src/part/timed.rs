@@ -14,7 +14,7 @@ use crate::{
     measured::Trips,
     pair::{Pair, Waiter},
     stopwatch::Stopwatch,
-    wire::{Message, Wire, read},
+    wire::{Echoer, Message, Wire, read},
 };
 
 /// The number of messages sent between two clock reads.
@@ -51,49 +51,18 @@ impl MessageCount {
     }
 }
 
-/// The sending end of a round trip.
-pub(super) trait Pinger {
-    /// Sends a message and returns whether it was accepted.
-    fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError>;
-
-    /// Passes each reply to `take` and returns the work count.
-    fn poll(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError>;
-}
-
-/// The far end of a round trip.
-pub(super) trait Echoer {
-    /// Does whatever work is due and returns the work count.
-    fn answer(&mut self) -> Result<usize, BenchError>;
-}
-
-impl<W: Wire> Pinger for W {
-    fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError> {
-        self.send(message)
-    }
-
-    fn poll(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
-        self.receive(take)
-    }
-}
-
-impl<W: Wire> Echoer for W {
-    fn answer(&mut self) -> Result<usize, BenchError> {
-        self.echo()
-    }
-}
-
 /// Both ends of a transport on one thread.
 pub(super) struct BothEnds<W> {
     pub(super) near: W,
     pub(super) far: W,
 }
 
-impl<W: Wire> Pinger for BothEnds<W> {
-    fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError> {
+impl<W: Wire + Echoer> Wire for BothEnds<W> {
+    fn send(&mut self, message: &[u8]) -> Result<bool, BenchError> {
         self.near.send(message)
     }
 
-    fn poll(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
+    fn receive(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
         self.far.echo()?;
         self.near.receive(take)
     }
@@ -281,7 +250,7 @@ pub(super) fn empty_cycles(
 /// Measures round-trip latency. The sending thread creates its end of the transport by calling
 /// `near`, and the echoing thread by calling `far`. Messages are timed from their scheduled send
 /// time, even if they are sent later.
-pub(super) fn round_trips<N: Pinger, F: Echoer>(
+pub(super) fn round_trips<N: Wire, F: Echoer>(
     pair: &Pair<'_>,
     plan: TimedPlan,
     near: impl FnOnce() -> Result<N, BenchError> + Send,
@@ -296,14 +265,14 @@ pub(super) fn round_trips<N: Pinger, F: Echoer>(
         },
         |waiter| {
             let mut far = far()?;
-            repeat_until(&over, waiter, || far.answer())
+            repeat_until(&over, waiter, || far.echo())
         },
     )?;
     Ok(result)
 }
 
 /// Like [`round_trips`], for a transport whose whole path runs inside the sending end's calls.
-pub(super) fn round_trips_on_one_thread<N: Pinger>(
+pub(super) fn round_trips_on_one_thread<N: Wire>(
     pair: &Pair<'_>,
     plan: TimedPlan,
     near: impl FnOnce() -> Result<N, BenchError> + Send,
@@ -313,11 +282,7 @@ pub(super) fn round_trips_on_one_thread<N: Pinger>(
 
 /// Sends messages and times their echoes. This is the sending thread's loop in a round-trip
 /// measurement.
-fn ping(
-    plan: TimedPlan,
-    near: &mut impl Pinger,
-    waiter: &mut Waiter,
-) -> Result<String, BenchError> {
+fn ping(plan: TimedPlan, near: &mut impl Wire, waiter: &mut Waiter) -> Result<String, BenchError> {
     let (mut message, mut trips) = (Message::of(plan.longest()), Trips::new());
     let clock = waiter.clock;
     let start_ns = clock.ns();
@@ -342,13 +307,13 @@ fn ping(
         };
         let mut work = 0;
         if let Some(due_ns) = due_ns.filter(|due_ns| *due_ns < end_ns || !has_result)
-            && near.ping(&message.write(sent, due_ns)[..plan.size(sent)])?
+            && near.send(&message.write(sent, due_ns)[..plan.size(sent)])?
         {
             sent += 1;
             work += 1;
         }
         let mut is_ordered = true;
-        work += near.poll(|message| {
+        work += near.receive(|message| {
             let now_ns = clock.ns();
             pause_end_ns = now_ns + plan.pause_ns;
             is_ordered &= taken.take(message);

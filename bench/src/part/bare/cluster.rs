@@ -20,13 +20,10 @@ use crate::{
     measured::Trips,
     pair::Pair,
     part::{
-        command::TimedPlan,
-        ports::free_endpoints,
-        print_line, serve,
-        timed::{self, Echoer, Pinger},
-        wait_for_end_of_input,
+        command::TimedPlan, ports::free_endpoints, print_line, serve, timed, wait_for_end_of_input,
     },
     stopwatch::Stopwatch,
+    wire::{Echoer, Wire},
 };
 
 /// The places of the leader and the client in the list of endpoints. The followers lie between.
@@ -100,7 +97,7 @@ impl Member {
 
 impl Echoer for Member {
     /// Handles one datagram, if one has arrived.
-    fn answer(&mut self) -> Result<usize, BenchError> {
+    fn echo(&mut self) -> Result<usize, BenchError> {
         let Some(datagram) = self.sockets.receive()? else {
             return Ok(0);
         };
@@ -134,17 +131,17 @@ struct Caller {
     looks: usize,
 }
 
-impl Pinger for Caller {
-    fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError> {
+impl Wire for Caller {
+    fn send(&mut self, message: &[u8]) -> Result<bool, BenchError> {
         let (mut datagram, length) = ([0; Log::ENTRY], message.len().min(SENDER_AT));
         datagram[..length].copy_from_slice(&message[..length]);
         self.sockets.send(LEADER, datagram).map(|()| true)
     }
 
-    fn poll(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
+    fn receive(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
         self.looks += 1;
         for member in self.schedule[self.looks % self.schedule.len()] {
-            self.members[*member].answer()?;
+            self.members[*member].echo()?;
         }
         let response = self.sockets.receive()?;
         Ok(response.as_ref().map(|it| &it[..]).map(take).iter().count())
@@ -199,7 +196,7 @@ pub(in crate::part) fn node(
 ) -> Result<(), BenchError> {
     let mut member = Member::new(sleeping(place, endpoints)?, disk, syncs)?;
     // If this thread fails, the client misses its response and reports that.
-    let answer = move || while member.answer().is_ok() {};
+    let answer = move || while member.echo().is_ok() {};
     (thread::Builder::new().spawn(answer)).map_err(BenchError::system("thread"))?;
     print_line("READY")?;
     wait_for_end_of_input()

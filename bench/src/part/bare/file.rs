@@ -19,10 +19,10 @@ use crate::{
     part::{
         command::TimedPlan,
         print_line,
-        timed::{Pinger, round_trips_on_one_thread, with_third_thread},
+        timed::{round_trips_on_one_thread, with_third_thread},
     },
     stopwatch::Stopwatch,
-    wire::HEADER,
+    wire::{HEADER, Wire},
 };
 
 /// The length of each read or write in bytes.
@@ -78,8 +78,8 @@ pub(in crate::part) fn appends(
 ) -> Result<String, BenchError> {
     struct Appender(ZeroedLog, Vec<u8>);
 
-    impl Pinger for Appender {
-        fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError> {
+    impl Wire for Appender {
+        fn send(&mut self, message: &[u8]) -> Result<bool, BenchError> {
             self.0
                 .append(HEADER + message.len())
                 .map_err(|cause| BenchError::system("the floor's log")(cause))?;
@@ -87,7 +87,7 @@ pub(in crate::part) fn appends(
             Ok(true)
         }
 
-        fn poll(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
+        fn receive(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
             let is_written = !self.1.is_empty();
             if is_written {
                 take(&self.1);

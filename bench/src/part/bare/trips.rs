@@ -12,9 +12,9 @@ use crate::{
     part::{
         command::TimedPlan,
         stalls,
-        timed::{self, BothEnds, Echoer, Pinger},
+        timed::{self, BothEnds},
     },
-    wire::{Message, Wire, read},
+    wire::{Echoer, Message, Wire, read},
 };
 
 /// The distance between words that different threads write. Processors prefetch lines in pairs.
@@ -61,13 +61,13 @@ impl Slots {
     }
 }
 
-impl Pinger for Slots {
-    fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError> {
+impl Wire for Slots {
+    fn send(&mut self, message: &[u8]) -> Result<bool, BenchError> {
         let message = read(message).filter(|_| self.sent == self.received);
         Ok(message.map(|message| self.put(message)).is_some())
     }
 
-    fn poll(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
+    fn receive(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
         let Some((number, due_ns)) = self.take() else {
             return Ok(0);
         };
@@ -80,7 +80,7 @@ impl Pinger for Slots {
 struct Responder<F>(Slots, F);
 
 impl<F: FnMut() -> Result<(), BenchError>> Echoer for Responder<F> {
-    fn answer(&mut self) -> Result<usize, BenchError> {
+    fn echo(&mut self) -> Result<usize, BenchError> {
         let Some(message) = self.0.take() else {
             return Ok(0);
         };

@@ -21,10 +21,14 @@ use super::{
     ports::{ClusterEndpoints, free_endpoints},
     servers,
     site::{self, Membership, Site},
-    stalls,
-    timed::{self, Echoer, Pinger},
+    stalls, timed,
 };
-use crate::{aeron_wire::taken, error::BenchError, pair::Pair};
+use crate::{
+    aeron_wire::taken,
+    error::BenchError,
+    pair::Pair,
+    wire::{Echoer, Wire},
+};
 
 /// Member 0 leads, and nothing times out while a thread that runs several members is busy.
 const SETTINGS: [&str; 4] = [
@@ -289,8 +293,8 @@ impl Caller {
     }
 }
 
-impl Pinger for Caller {
-    fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError> {
+impl Wire for Caller {
+    fn send(&mut self, message: &[u8]) -> Result<bool, BenchError> {
         let is_taken = taken(self.session.offer(message, self.now))?;
         if is_taken {
             self.place = (0, 0);
@@ -298,7 +302,7 @@ impl Pinger for Caller {
         Ok(is_taken)
     }
 
-    fn poll(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
+    fn receive(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
         self.step()?;
         let work = self.session.poll(self.now, |egress| {
             if let Egress::Message { payload, .. } = egress {
@@ -313,7 +317,7 @@ impl Pinger for Caller {
 }
 
 impl Echoer for Invoked {
-    fn answer(&mut self) -> Result<usize, BenchError> {
+    fn echo(&mut self) -> Result<usize, BenchError> {
         cycle(self)
     }
 }
@@ -369,7 +373,7 @@ impl Crowd {
 }
 
 impl Echoer for Crowd {
-    fn answer(&mut self) -> Result<usize, BenchError> {
+    fn echo(&mut self) -> Result<usize, BenchError> {
         // The crowd's driver need not have work, so its idleness is no stall.
         cycle(&mut self.driver).map(|_| 1)
     }

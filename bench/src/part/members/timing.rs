@@ -8,12 +8,9 @@ use super::{Caller, Cluster, IPC_INGRESS};
 use crate::{
     error::BenchError,
     pair::Pair,
-    part::{
-        command::TimedPlan,
-        site::Site,
-        timed::{self, Echoer, Pinger},
-    },
+    part::{command::TimedPlan, site::Site, timed},
     stopwatch::Stopwatch,
+    wire::{Echoer, Wire},
 };
 
 /// The number of round trips in a slice. It is a prime, so that no periodic work favours one side.
@@ -28,9 +25,9 @@ struct Slicer<'a> {
     starts_ns: &'a mut Vec<u64>,
 }
 
-impl Pinger for Slicer<'_> {
-    fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError> {
-        let is_taken = self.caller.ping(message)?;
+impl Wire for Slicer<'_> {
+    fn send(&mut self, message: &[u8]) -> Result<bool, BenchError> {
+        let is_taken = self.caller.send(message)?;
         if is_taken && self.sent % SLICE == 0 {
             self.slice.store_relaxed(self.sent / SLICE);
             self.starts_ns.push(self.clock.ns());
@@ -39,8 +36,8 @@ impl Pinger for Slicer<'_> {
         Ok(is_taken)
     }
 
-    fn poll(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
-        self.caller.poll(take)
+    fn receive(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
+        self.caller.receive(take)
     }
 }
 
@@ -52,12 +49,12 @@ struct Member<'a> {
 }
 
 impl Echoer for Member<'_> {
-    fn answer(&mut self) -> Result<usize, BenchError> {
+    fn echo(&mut self) -> Result<usize, BenchError> {
         let slice = self.slice.load_relaxed();
         if std::mem::replace(&mut self.seen, slice) != slice {
             invoker_of(&mut self.node).set_timing(slice % 2 == 0);
         }
-        self.node.answer()
+        self.node.echo()
     }
 }
 
