@@ -1,6 +1,6 @@
 //! The error type for a measurement that could not be completed.
 
-use std::io;
+use std::{io, time::Duration};
 
 use taranis_archive::client::ArchiveError;
 use taranis_cluster::{
@@ -8,6 +8,9 @@ use taranis_cluster::{
 };
 use taranis_runtime::{pin::CoreRefused, testing::peer::PeerError};
 use taranis_transport::client::{ClientError, Refused};
+
+/// The usual time without progress after which a measurement or a step of its set-up fails.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The error for a measurement that could not be completed.
 #[derive(Debug, thiserror::Error)]
@@ -121,4 +124,17 @@ impl BenchError {
             _ => false,
         }
     }
+}
+
+/// Fails with [`BenchError::Stalled`] if `side` has waited for longer than `timeout`.
+pub(crate) fn check_stall(
+    side: &'static str,
+    waited_ns: u64,
+    timeout: Duration,
+) -> Result<(), BenchError> {
+    if u128::from(waited_ns) <= timeout.as_nanos() {
+        return Ok(());
+    }
+    let seconds = timeout.as_secs();
+    Err(BenchError::Stalled { side, seconds })
 }

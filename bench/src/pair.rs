@@ -14,10 +14,11 @@ use taranis_runtime::{
     pin::{self, Core},
 };
 
-use crate::{error::BenchError, stopwatch::Stopwatch};
+use crate::{
+    error::{BenchError, STALL_TIMEOUT, check_stall},
+    stopwatch::Stopwatch,
+};
 
-/// The maximum time without progress before the measurement fails.
-const TIMEOUT_NS: u64 = 20_000_000_000;
 /// The number of duty cycles between checks for a stall or a stop request.
 const CYCLES_PER_CHECK: u32 = 256;
 /// The interval between calls to `Pair::watch`, long enough not to disturb the measurement.
@@ -179,13 +180,7 @@ impl Waiter {
         }
         let now = self.clock.ns();
         let since = *self.still_since_ns.get_or_insert(now);
-        if now - since < TIMEOUT_NS {
-            return Ok(());
-        }
-        Err(BenchError::Stalled {
-            side: self.side,
-            seconds: TIMEOUT_NS / 1_000_000_000,
-        })
+        check_stall(self.side, now - since, STALL_TIMEOUT)
     }
 }
 

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use crate::{
     aeron_wire::AeronWire,
-    error::BenchError,
+    error::{BenchError, STALL_TIMEOUT, check_stall},
     settings::{Channel, Settings, idle_strategy},
     stopwatch::Stopwatch,
 };
@@ -29,8 +29,6 @@ const DEFAULT_STREAM_ID: i32 = 1001;
 /// quickly.
 pub(crate) const TERM_LENGTH: usize = 4 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// The timeout for streams to connect.
-const TIMEOUT_NS: u64 = 20_000_000_000;
 /// The client conductor's idle sleep. It can be long, because the conductor only keeps streams
 /// alive.
 const CLIENT_SLEEP: Nanos = Nanos(4_000_000);
@@ -215,12 +213,8 @@ impl Rig {
                 return Ok(value);
             }
             self.check()?;
-            if self.clock.ns() - start_ns > TIMEOUT_NS {
-                return Err(BenchError::Stalled {
-                    side: "streams to be connected",
-                    seconds: TIMEOUT_NS / 1_000_000_000,
-                });
-            }
+            let waited_ns = self.clock.ns() - start_ns;
+            check_stall("streams to be connected", waited_ns, STALL_TIMEOUT)?;
             thread::park_timeout(POLL_INTERVAL);
         }
     }

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     aeron_wire::{FRAGMENTS, taken},
-    error::BenchError,
+    error::{BenchError, STALL_TIMEOUT, check_stall},
     pair::Pair,
     stopwatch::Stopwatch,
     wire::{Message, Wire, read},
@@ -43,8 +43,6 @@ const BURST: u64 = 64;
 /// The length of the recording to replay. It exceeds every buffer between archive and subscriber.
 const REPLAY_BYTES: i64 = 1 << 30;
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// The maximum time without progress before the measurement fails.
-const TIMEOUT_NS: u64 = 20_000_000_000;
 
 /// Runs benchmark commands against the archive on `channel` until standard input closes.
 pub(super) fn client(site: &Site, channel: &str) -> Result<(), BenchError> {
@@ -378,12 +376,6 @@ impl ArchiveBenchmark<'_> {
     }
 
     fn check_timeout(&self, since_ns: u64) -> Result<(), BenchError> {
-        if self.clock.ns() - since_ns < TIMEOUT_NS {
-            return Ok(());
-        }
-        Err(BenchError::Stalled {
-            side: "the archive",
-            seconds: TIMEOUT_NS / 1_000_000_000,
-        })
+        check_stall("the archive", self.clock.ns() - since_ns, STALL_TIMEOUT)
     }
 }

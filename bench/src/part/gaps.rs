@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     aeron_wire::taken,
-    error::BenchError,
+    error::{BenchError, STALL_TIMEOUT, check_stall},
     rig::Rig,
     stopwatch::Stopwatch,
     wire::{HEADER, Message, read},
@@ -43,7 +43,6 @@ const BUFFER: usize = 4 << 20;
 const PAUSE: Duration = Duration::from_micros(200);
 /// The silence after which the floor's receiver asks for what is missing.
 const SILENCE_NS: u64 = 2_000_000;
-const TIMEOUT_NS: u64 = 20_000_000_000;
 
 /// A relay that delays all datagrams between one sender and `receiver`, and loses some.
 struct Link {
@@ -132,12 +131,7 @@ fn time_burst(
     print_line("STEADY")?;
     let clock = Stopwatch::new();
     while !is_complete(clock.ns())? {
-        if clock.ns() > TIMEOUT_NS {
-            return Err(BenchError::Stalled {
-                side: "the burst",
-                seconds: TIMEOUT_NS / 1_000_000_000,
-            });
-        }
+        check_stall("the burst", clock.ns(), STALL_TIMEOUT)?;
         thread::park_timeout(PAUSE);
     }
     Ok(clock.ns())

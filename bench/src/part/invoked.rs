@@ -7,10 +7,11 @@ use taranis_runtime::{halt::HaltReason, invoker::CycleStatus};
 use taranis_transport::client::{Client, Context, Handlers};
 
 use super::site::{self, Site};
-use crate::{error::BenchError, stopwatch::Stopwatch};
+use crate::{
+    error::{BenchError, STALL_TIMEOUT, check_stall},
+    stopwatch::Stopwatch,
+};
 
-/// The timeout for each step of a set-up.
-const TIMEOUT_NS: u64 = 20_000_000_000;
 /// The sleep of a set-up without work, which leaves the core to helper threads.
 const PAUSE: Duration = Duration::from_micros(20);
 
@@ -60,12 +61,7 @@ pub(super) fn until<T>(
         if let Some(value) = condition()? {
             return Ok(value);
         }
-        if clock.ns() > TIMEOUT_NS {
-            return Err(BenchError::Stalled {
-                side: what,
-                seconds: TIMEOUT_NS / 1_000_000_000,
-            });
-        }
+        check_stall(what, clock.ns(), STALL_TIMEOUT)?;
         if nodes.iter_mut().map(cycle).sum::<Result<usize, _>>()? == 0 {
             thread::park_timeout(PAUSE);
         }

@@ -6,11 +6,14 @@ use std::{
 };
 
 use super::{command::TimedPlan, print_line, timed::format_latencies};
-use crate::{error::BenchError, measured::Trips, stopwatch::Stopwatch};
+use crate::{
+    error::{BenchError, STALL_TIMEOUT, check_stall},
+    measured::Trips,
+    stopwatch::Stopwatch,
+};
 
 /// The length of one record: the mean time of a batch of cycles in nanoseconds, as a `u64`.
 const RECORD: usize = 8;
-const TIMEOUT_NS: u64 = 20_000_000_000;
 
 /// Returns the path of the records for the client whose driver is in `aeron_dir`.
 pub(crate) fn cycles_file(aeron_dir: &Path) -> PathBuf {
@@ -31,13 +34,10 @@ pub(super) fn measure(
     }
     let first = records();
     print_line("STEADY")?;
-    while clock.ns() < plan.warmup_ns + plan.steady_ns || records() == first {
-        if clock.ns() > plan.warmup_ns + plan.steady_ns + TIMEOUT_NS {
-            return Err(BenchError::Stalled {
-                side: "the cycle timer, which needs a dynamically linked binary",
-                seconds: TIMEOUT_NS / 1_000_000_000,
-            });
-        }
+    let end_ns = plan.warmup_ns + plan.steady_ns;
+    while clock.ns() < end_ns || records() == first {
+        let side = "the cycle timer, which needs a dynamically linked binary";
+        check_stall(side, clock.ns().saturating_sub(end_ns), STALL_TIMEOUT)?;
         wait()?;
     }
     let bytes = fs::read(file).map_err(BenchError::system(file.display().to_string()))?;

@@ -31,7 +31,10 @@ use super::{
     site::{self, Membership, Site},
     timed::with_third_thread,
 };
-use crate::{error::BenchError, stopwatch::Stopwatch};
+use crate::{
+    error::{BenchError, check_stall},
+    stopwatch::Stopwatch,
+};
 
 const VOTERS: usize = 3;
 /// The id of the node that is no member at first.
@@ -176,10 +179,7 @@ impl<'a> Cluster<'a> {
         let follows =
             |it: local::Member| it.describe().to_text().contains("LEARNER  ACTIVE  CLOSED");
         while !self.member(NEW).is_ok_and(follows) {
-            if u128::from(clock.ns()) > TIMEOUT.as_nanos() {
-                let (side, seconds) = ("the learner", TIMEOUT.as_secs());
-                return Err(BenchError::Stalled { side, seconds });
-            }
+            check_stall("the learner", clock.ns(), TIMEOUT)?;
             thread::park_timeout(POLL_INTERVAL);
         }
         Ok(())

@@ -12,6 +12,7 @@ use std::{
     slice,
     sync::mpsc::{self, Receiver, TryRecvError},
     thread,
+    time::Duration,
 };
 
 use taranis_cluster::{
@@ -31,7 +32,7 @@ use super::{
     timed::format_latencies,
 };
 use crate::{
-    error::BenchError,
+    error::{BenchError, check_stall},
     measured::Trips,
     stopwatch::Stopwatch,
     wire::{Message, read},
@@ -588,11 +589,10 @@ impl ClusterBenchmark {
 
 /// Fails if more than `TIMEOUT` has passed since the planned end of the measurement.
 fn check_timeout(now_ns: u64, end_ns: u64) -> Result<(), BenchError> {
-    if now_ns < end_ns + TIMEOUT.0.unsigned_abs() {
-        return Ok(());
-    }
-    Err(BenchError::Stalled {
-        side: "the cluster's answers",
-        seconds: TIMEOUT.0.unsigned_abs() / 1_000_000_000,
-    })
+    let timeout = Duration::from_nanos(TIMEOUT.0.unsigned_abs());
+    check_stall(
+        "the cluster's answers",
+        now_ns.saturating_sub(end_ns),
+        timeout,
+    )
 }

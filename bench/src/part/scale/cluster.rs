@@ -6,7 +6,7 @@ use taranis_cluster::admin::local::{AdminCommand, Control};
 
 use super::nodes::{COUNT, Nodes, Program};
 use crate::{
-    error::BenchError,
+    error::{BenchError, check_stall},
     part::{
         bidder::ClusterBenchmark,
         command::TimedPlan,
@@ -145,9 +145,6 @@ impl<'a> Cluster<'a> {
 
 /// Fails if a node has ended, or if a step has taken too long.
 fn check(side: &'static str, clock: &Stopwatch, nodes: &mut Nodes<'_>) -> Result<(), BenchError> {
-    if u128::from(clock.ns()) > TIMEOUT.as_nanos() {
-        let seconds = TIMEOUT.as_secs();
-        return Err(BenchError::Stalled { side, seconds });
-    }
+    check_stall(side, clock.ns(), TIMEOUT)?;
     nodes.check()
 }
