@@ -2,91 +2,79 @@
 
 use super::{
     outcome::Column::Reference,
-    request_rows::WRITE_FLOOD,
-    rows::{Row, Setup, Stage::Cluster},
+    request_rows::{PLAIN_WRITES, WRITE_FLOOD},
+    rows::{Row, Setup, Stage::Cluster, reference},
     system::Entrant,
     target::{Against::The, Bound::AtLeast, Figure::Rate, Target},
 };
 use crate::part::guarantees::Guarantees::Unsynced;
 
-const FLOOD: &[Entrant] = &[reference("taranis with plain writes", WRITE_FLOOD)];
+const FLOOD: &[Entrant] = &[reference(PLAIN_WRITES, WRITE_FLOOD)];
 const RESPONSES: &[Entrant] = &[reference(
     "taranis with responses only",
     "rtt access=gateway case=send rate=1000 size=32 steady_ms=2000",
 )];
 
-pub(super) const WINDOW_FLOOD: Row = row(
-    "window-flood",
-    "cluster, 32 B, flood, exactly once with a window",
-    "throughput access=gateway case=window size=32 steady_ms=1000",
-    FLOOD,
-);
-
-pub(super) const TYPED_FLOOD: Row = row(
-    "typed-flood",
-    "cluster, 32 B, flood with a window, to a typed service",
-    "throughput access=gateway case=typed size=32 steady_ms=1000",
-    &[reference(
-        "taranis with bytes",
-        "throughput access=gateway case=untyped size=32 steady_ms=1000",
-    )],
-)
-.with_targets(
-    "typed, unsynced",
-    &[Target(Rate, AtLeast(0.85), The(Reference))],
-);
-
-pub(super) const SLOW_CLIENT: Row = row(
-    "slow-client",
-    "cluster, 32 B, 1,000/s, beside a client that does not read",
-    "rtt access=gateway case=slow-client rate=1000 size=32 steady_ms=2000",
-    RESPONSES,
-);
-
-pub(super) const OUTPUT_FLOOD: Row = row(
-    "output-flood",
-    "cluster, 32 B, flood, one output message each",
-    "throughput access=gateway case=publish size=32 steady_ms=1000",
-    FLOOD,
-);
-
-pub(super) const OUTPUT_LIVE: Row = row(
-    "output-live",
-    "from an offer to a consumer at the leader, 32 B, 1,000/s",
-    "rtt access=gateway case=consumer rate=1000 size=32 steady_ms=2000",
-    RESPONSES,
-);
-
-pub(super) const OUTPUT_CATCH_UP: Row = row(
-    "output-catch-up",
-    "a consumer that catches up, 32 B",
-    "throughput access=gateway case=catch-up size=32 steady_ms=1000",
-    FLOOD,
-);
-
-pub(super) const OUTPUT_CONSUMERS: Row = Row {
-    setup: Setup {
-        settings: &["cluster.max_sessions=200"],
-        ..Setup::COMMON
+pub(super) static ROWS: [Row; 7] = [
+    row(
+        "window-flood",
+        "cluster, 32 B, flood, exactly once with a window",
+        "throughput access=gateway case=window size=32 steady_ms=1000",
+        FLOOD,
+    ),
+    row(
+        "slow-client",
+        "cluster, 32 B, 1,000/s, beside a client that does not read",
+        "rtt access=gateway case=slow-client rate=1000 size=32 steady_ms=2000",
+        RESPONSES,
+    ),
+    row(
+        "output-flood",
+        "cluster, 32 B, flood, one output message each",
+        "throughput access=gateway case=publish size=32 steady_ms=1000",
+        FLOOD,
+    ),
+    row(
+        "output-live",
+        "from an offer to a consumer at the leader, 32 B, 1,000/s",
+        "rtt access=gateway case=consumer rate=1000 size=32 steady_ms=2000",
+        RESPONSES,
+    ),
+    row(
+        "output-catch-up",
+        "a consumer that catches up, 32 B",
+        "throughput access=gateway case=catch-up size=32 steady_ms=1000",
+        FLOOD,
+    ),
+    Row {
+        setup: Setup {
+            settings: &["cluster.max_sessions=200"],
+            ..Setup::COMMON
+        },
+        ..row(
+            "output-consumers",
+            "cluster, 32 B, 1,000/s, 50 consumers of which 10 do not read",
+            "rtt access=gateway case=consumers rate=1000 size=32 steady_ms=2000",
+            &[reference(
+                "taranis without consumers",
+                "rtt access=gateway case=publish rate=1000 size=32 steady_ms=2000",
+            )],
+        )
     },
-    ..row(
-        "output-consumers",
-        "cluster, 32 B, 1,000/s, 50 consumers of which 10 do not read",
-        "rtt access=gateway case=consumers rate=1000 size=32 steady_ms=2000",
+    row(
+        "typed-flood",
+        "cluster, 32 B, flood with a window, to a typed service",
+        "throughput access=gateway case=typed size=32 steady_ms=1000",
         &[reference(
-            "taranis without consumers",
-            "rtt access=gateway case=publish rate=1000 size=32 steady_ms=2000",
+            "taranis with bytes",
+            "throughput access=gateway case=untyped size=32 steady_ms=1000",
         )],
     )
-};
-
-pub(super) const fn reference(label: &'static str, command: &'static str) -> Entrant {
-    Entrant {
-        column: Reference,
-        label,
-        command,
-    }
-}
+    .with_targets(
+        "typed, unsynced",
+        &[Target(Rate, AtLeast(0.85), The(Reference))],
+    ),
+];
 
 /// Neither Aeron nor a baseline has the service for these features. The floor runs the plain form.
 const fn row(

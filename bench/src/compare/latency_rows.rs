@@ -1,14 +1,12 @@
 //! The scenarios for the low-latency profile, the tail of the latency, direct writes, and failovers.
 
 use super::{
-    gateway_rows::reference,
     outcome::{
-        Column::{Java, Reference, Taranis},
+        Column::{Java, Taranis},
         Outcome,
     },
     request_rows::{WRITE_FLOOD, WRITES_1000},
-    rows::{Metric, Row, Setup, Stage},
-    system::Entrant,
+    rows::{Metric, Row, Setup, Stage, reference},
     target::{
         Against::{Nothing, The},
         Bound::{AtMost, Below},
@@ -107,11 +105,7 @@ pub(super) const TAIL: Row = Row::new(
     ..Setup::COMMON
 })
 .with_floor(MINUTE)
-.with_further(&[Entrant {
-    column: Reference,
-    label: "taranis with segments of 4 MiB",
-    command: MINUTE,
-}])
+.with_further(&[reference("taranis with segments of 4 MiB", MINUTE)])
 .with_metric(Metric::Stalls)
 .alone();
 

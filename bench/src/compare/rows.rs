@@ -1,10 +1,10 @@
 //! The scenarios of the comparison, one for each row of its table.
 
 use super::{
-    default_rows, encryption_rows as encryption, gateway_rows as gateways, latency_rows as latency,
+    default_rows, encryption_rows, gateway_rows, latency_rows as latency,
     outcome::Column::{self, Machine, Reference},
     production::{self, Deployment},
-    request_rows as requests, roster_rows as rosters, scale_rows as scale,
+    request_rows as requests, roster_rows, scale_rows,
     system::Entrant,
     target::{
         Against::The,
@@ -200,13 +200,21 @@ impl Row {
     }
 }
 
+/// Returns a further measurement of this build, with which a scenario is compared.
+pub(super) const fn reference(label: &'static str, command: &'static str) -> Entrant {
+    Entrant {
+        column: Reference,
+        label,
+        command,
+    }
+}
+
 use Stage::{Archives, Cluster, Drivers, Embedded, SpinningNode};
 
-const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
-    column: Reference,
-    label: "taranis with no other session",
-    command: "sessions spin=true size=32 steady_ms=2000",
-}];
+const NO_OTHER_SESSION: &[Entrant] = &[reference(
+    "taranis with no other session",
+    "sessions spin=true size=32 steady_ms=2000",
+)];
 const SPINNING: &str = "invoked, spinning";
 const UNSYNCED_SPINNING: &str = "unsynced, invoked, spinning";
 const IN_PLACE: &str = "taranis with poll_fragments";
@@ -215,6 +223,13 @@ const IN_PLACE: &str = "taranis with poll_fragments";
 pub(super) fn all() -> impl Iterator<Item = &'static Row> {
     [
         &ROWS[..],
+        &requests::ROWS,
+        &gateway_rows::ROWS,
+        &CPU_AND_FAILOVER,
+        &roster_rows::ROWS,
+        &scale_rows::ROWS,
+        &encryption_rows::ROWS,
+        &AT_LEVEL_2,
         &default_rows::OF_ARCHIVES,
         &default_rows::ROWS,
         &production::rows::ROWS,
@@ -223,14 +238,14 @@ pub(super) fn all() -> impl Iterator<Item = &'static Row> {
     .flatten()
 }
 
-static ROWS: [Row; 76] = [
+static ROWS: [Row; 32] = [
     Row::new(
         "udp-1344",
         "UDP, 1,344 B",
         Drivers,
         "throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=1344",
     )
-    .with_further(&[gateways::reference(
+    .with_further(&[reference(
         IN_PLACE,
         "throughput case=in-place channel=aeron:udp?endpoint=127.0.0.1:0 size=1344",
     )])
@@ -288,11 +303,10 @@ static ROWS: [Row; 76] = [
         Embedded,
         "one-thread-rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64 spin=true idle=1000",
     )
-    .with_further(&[Entrant {
-        column: Reference,
-        label: "taranis with one stream",
-        command: "one-thread-rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64 spin=true",
-    }])
+    .with_further(&[reference(
+        "taranis with one stream",
+        "one-thread-rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64 spin=true",
+    )])
     .with_floor("bare-one-thread-rtt size=64 spin=true"),
     Row::new(
         "udp-rtt-10000",
@@ -316,7 +330,7 @@ static ROWS: [Row; 76] = [
         Drivers,
         "throughput channel=aeron:ipc size=32",
     )
-    .with_further(&[gateways::reference(
+    .with_further(&[reference(
         IN_PLACE,
         "throughput case=in-place channel=aeron:ipc size=32",
     )])
@@ -373,11 +387,10 @@ static ROWS: [Row; 76] = [
         Embedded,
         "driver-cycles channel=aeron:udp?endpoint=127.0.0.1:0 spin=true idle=999",
     )
-    .with_further(&[Entrant {
-        column: Reference,
-        label: "taranis with one stream",
-        command: "driver-cycles channel=aeron:udp?endpoint=127.0.0.1:0 spin=true",
-    }])
+    .with_further(&[reference(
+        "taranis with one stream",
+        "driver-cycles channel=aeron:udp?endpoint=127.0.0.1:0 spin=true",
+    )])
     .with_floor("bare-cycles spin=true")
     .with_metric(Metric::Time),
     Row::new(
@@ -449,17 +462,9 @@ static ROWS: [Row; 76] = [
         requests::WRITE_FLOOD,
     )
     .with_floor(requests::WRITE_FLOOD),
-    requests::READS_1000,
-    requests::READS_FLOOD,
-    requests::EXACTLY_ONCE_1000,
-    requests::EXACTLY_ONCE_FLOOD,
-    gateways::WINDOW_FLOOD,
-    gateways::SLOW_CLIENT,
-    gateways::OUTPUT_FLOOD,
-    gateways::OUTPUT_LIVE,
-    gateways::OUTPUT_CATCH_UP,
-    gateways::OUTPUT_CONSUMERS,
-    gateways::TYPED_FLOOD,
+];
+
+static CPU_AND_FAILOVER: [Row; 8] = [
     Row::new(
         "cluster-cpu-idle",
         "CPU of a node without messages",
@@ -487,27 +492,9 @@ static ROWS: [Row; 76] = [
     latency::FAILOVER_NAMES,
     latency::FAILOVER_IDLE,
     latency::FAILOVER_IDLE_NAMES,
-    rosters::LEARNER_FAR,
-    rosters::LEARNER_STOPPED,
-    rosters::ADD,
-    rosters::PROMOTE,
-    rosters::DEMOTE,
-    rosters::REMOVE,
-    rosters::REPLACE,
-    rosters::REPLACE_LEADER,
-    rosters::MOVE,
-    scale::FOLLOWER_RETURNS,
-    scale::LARGE_SNAPSHOT,
-    scale::NEW_MEMBER,
-    scale::STATE,
-    scale::LOG,
-    scale::SESSIONS,
-    scale::TERMS,
-    encryption::THROUGHPUT,
-    encryption::WORK,
-    encryption::ROUND_TRIP,
-    encryption::CLUSTER_1000,
-    encryption::CLUSTER_FLOOD,
+];
+
+static AT_LEVEL_2: [Row; 4] = [
     Row::new(
         "durable-1000",
         "cluster on disk (level 2), 32 B, 1,000/s",
