@@ -109,11 +109,8 @@ impl<'a> Launch<'a> {
             (Stage::Cluster(guarantees), System::Machine) => Some(self.bare_cluster(guarantees)?),
             (Stage::Roster | Stage::Scale, System::Machine) => Some(self.bare_cluster(Unsynced)?),
             (Stage::Scale, _) => self.scale_client()?,
-            (Stage::Roster, _) => {
-                let (aeron, disk) = (self.place.join("aeron"), self.disk.join("files"));
-                Some(self.own("roster", &[&text(&aeron), &text(&disk)]))
-            }
-            (Stage::Embedded, _) | (_, System::Machine) => Some(self.own_client()),
+            (Stage::Roster, _) => Some(self.own_client("roster")),
+            (Stage::Embedded, _) | (_, System::Machine) => Some(self.own_client("client")),
             (Stage::Drivers, _) => self.driver()?,
             (Stage::Archives, _) => self.archive()?,
             (Stage::Cluster(guarantees), _) => self.cluster(guarantees)?,
@@ -171,15 +168,14 @@ impl<'a> Launch<'a> {
         self.programs.own(part, arguments, &self.settings)
     }
 
-    fn own_client(&self) -> Command {
+    fn own_client(&self, part: &str) -> Command {
         let (aeron, disk) = (self.place.join("aeron"), self.disk.join("files"));
-        self.own("client", &[&text(&aeron), &text(&disk)])
+        self.own(part, &[&text(&aeron), &text(&disk)])
     }
 
     /// Returns the client that starts its own nodes. For Java's, it gets their command line.
     fn scale_client(&self) -> Result<Option<Command>, BenchError> {
-        let (aeron, disk) = (self.place.join("aeron"), self.disk.join("files"));
-        let mut client = self.own("scale", &[&text(&aeron), &text(&disk)]);
+        let mut client = self.own_client("scale");
         if self.system != System::Taranis {
             let Some(node) = java(&self.place, "default-node", &[])? else {
                 return Ok(None);
@@ -213,7 +209,7 @@ impl<'a> Launch<'a> {
         match self.system {
             System::C => Ok(c_client),
             System::Java => java(&self.place, "client", &[&dir]),
-            _ => Ok(Some(self.own_client())),
+            _ => Ok(Some(self.own_client("client"))),
         }
     }
 
