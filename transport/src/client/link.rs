@@ -188,16 +188,8 @@ pub(crate) enum Operation {
         stream_id: i32,
         reply: Reply<i32>,
     },
-    RemovePublication {
-        registration_id: i64,
-        revoke: bool,
-    },
-    RemoveSubscription {
-        registration_id: i64,
-    },
-    RemoveCounter {
-        registration_id: i64,
-    },
+    /// Removes a publication, a subscription or a counter with this command.
+    Remove(CommandBody<'static>),
     AddCounterListener {
         id: i64,
         listener: CounterListener,
@@ -275,19 +267,7 @@ impl Operation {
             Self::NextSessionId { stream_id, .. } => CommandBody::GetNextAvailableSessionId {
                 stream_id: *stream_id,
             },
-            Self::RemovePublication {
-                registration_id,
-                revoke,
-            } => CommandBody::RemovePublication {
-                registration_id: *registration_id,
-                revoke: *revoke,
-            },
-            Self::RemoveSubscription { registration_id } => CommandBody::RemoveSubscription {
-                registration_id: *registration_id,
-            },
-            Self::RemoveCounter { registration_id } => CommandBody::RemoveCounter {
-                registration_id: *registration_id,
-            },
+            Self::Remove(command) => *command,
             Self::AddCounterListener { .. } | Self::RemoveCounterListener { .. } => return None,
         })
     }
@@ -317,9 +297,7 @@ impl Operation {
             }
             Self::NextSessionId { reply, .. } => reply.fail(error),
             // These requests have no reply channel, so the error is dropped.
-            Self::RemovePublication { .. }
-            | Self::RemoveSubscription { .. }
-            | Self::RemoveCounter { .. }
+            Self::Remove(_)
             | Self::AddCounterListener { .. }
             | Self::RemoveCounterListener { .. } => {}
         }

@@ -27,7 +27,7 @@ use crate::{
         },
         subscription::Subscription,
     },
-    command::{AvailableImage, ErrorCode, Event, PublicationReady},
+    command::{AvailableImage, CommandBody, ErrorCode, Event, PublicationReady},
     log::{LogBuffer, LogError, position::SubscriberPosition},
 };
 
@@ -221,7 +221,7 @@ impl ConductorState {
             Some(CommandState::Late(_)) | None => return,
         };
         if !made {
-            self.remove(Operation::RemovePublication {
+            self.remove(CommandBody::RemovePublication {
                 registration_id: id,
                 revoke: false,
             });
@@ -305,7 +305,7 @@ impl ConductorState {
                 other => self.wrong_answer(registration_id, other),
             },
             Some(CommandState::Late(Leftover::Subscription)) => {
-                self.remove(Operation::RemoveSubscription { registration_id });
+                self.remove(CommandBody::RemoveSubscription { registration_id });
             }
             Some(CommandState::Late(_)) | None => {}
         }
@@ -416,12 +416,7 @@ impl ConductorState {
             Some(
                 Operation::ChangeDestination { reply, .. } | Operation::RejectImage { reply, .. },
             ) => reply.done(()),
-            Some(
-                Operation::RemovePublication { .. }
-                | Operation::RemoveSubscription { .. }
-                | Operation::RemoveCounter { .. },
-            )
-            | None => {}
+            Some(Operation::Remove(_)) | None => {}
             Some(other) => self.wrong_answer(correlation_id, other),
         }
     }
@@ -441,7 +436,7 @@ impl ConductorState {
                 }
             },
             Some(CommandState::Late(Leftover::Counter)) => {
-                self.remove(Operation::RemoveCounter {
+                self.remove(CommandBody::RemoveCounter {
                     registration_id: correlation_id,
                 });
                 return;

@@ -22,23 +22,23 @@ impl ConductorState {
             return;
         }
         self.released = released;
-        let asks = self
-            .resources
-            .take_released(&mut self.logs, &mut self.handlers, self.now_ns);
-        for (correlation_id, ask) in asks {
+        let removals =
+            self.resources
+                .take_released(&mut self.logs, &mut self.handlers, self.now_ns);
+        for (correlation_id, command) in removals {
             self.outbox.push(Request {
                 correlation_id,
-                ask,
+                ask: Operation::Remove(command),
                 _outstanding: OutstandingGuard::adopt(&self.link.signals),
             });
         }
     }
 
     /// Queues a command that removes a resource for which no handle exists.
-    pub(super) fn remove(&mut self, ask: Operation) {
+    pub(super) fn remove(&mut self, command: CommandBody<'static>) {
         self.outbox.push(Request {
             correlation_id: self.link.cnc.next_correlation_id(),
-            ask,
+            ask: Operation::Remove(command),
             _outstanding: OutstandingGuard::begin(&self.link.signals),
         });
     }

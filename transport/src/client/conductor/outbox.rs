@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use crossbeam_channel::Receiver;
 
-use crate::client::link::{Operation, Request};
+use crate::{
+    client::link::{Operation, Request},
+    command::CommandBody,
+};
 
 /// Merges the application's queued requests with the removal commands for handles that it has
 /// closed or dropped, in order of correlation id. The id is allocated when the request is made, so
@@ -63,7 +66,7 @@ impl Outbox {
         let is_revocation = |request: &Request| {
             matches!(
                 request.ask,
-                Operation::RemovePublication { revoke: true, .. }
+                Operation::Remove(CommandBody::RemovePublication { revoke: true, .. })
             )
         };
         let (revocations, others): (_, BTreeMap<_, _>) = std::mem::take(&mut self.others)

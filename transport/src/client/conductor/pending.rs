@@ -110,9 +110,7 @@ impl Leftover {
             | Operation::ChangeDestination { .. }
             | Operation::RejectImage { .. }
             | Operation::NextSessionId { .. }
-            | Operation::RemovePublication { .. }
-            | Operation::RemoveSubscription { .. }
-            | Operation::RemoveCounter { .. }
+            | Operation::Remove(_)
             | Operation::AddCounterListener { .. }
             | Operation::RemoveCounterListener { .. } => Self::Nothing,
         }

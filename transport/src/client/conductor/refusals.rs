@@ -130,7 +130,7 @@ mod tests {
             link::Stream,
             pending::Pending,
         },
-        command::ErrorCode,
+        command::{CommandBody, ErrorCode},
     };
 
     const MS: i64 = 1_000_000;
@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn the_delay_starts_over_only_when_the_rejected_request_succeeds() {
         assert_eq!(last_delay_ns(&add_publication("a")), FIRST_PAUSE_NS);
-        let removal = Operation::RemoveSubscription { registration_id: 1 };
+        let removal = Operation::Remove(CommandBody::RemoveSubscription { registration_id: 1 });
         for other in [add_publication("b"), removal] {
             assert_eq!(last_delay_ns(&other), LONGEST_PAUSE_NS, "{other:?}");
         }

@@ -10,11 +10,13 @@ use crossbeam_channel::{Sender, TrySendError, bounded};
 use taranis_runtime::mem::Word64;
 
 use super::{handlers::Handlers, logs::Logs};
-use crate::client::{
-    image::{Image, ImageHandlers, ImageInfo},
-    lifeline::{HandleState, Removal},
-    link::Operation,
-    subscription::ImageFeed,
+use crate::{
+    client::{
+        image::{Image, ImageHandlers, ImageInfo},
+        lifeline::{HandleState, Removal},
+        subscription::ImageFeed,
+    },
+    command::CommandBody,
 };
 
 /// The capacity of the queue that carries new images to the polling thread. Further images wait in
@@ -66,16 +68,16 @@ impl Resources {
         logs: &mut Logs,
         handlers: &mut Handlers,
         now_ns: i64,
-    ) -> Vec<(i64, Operation)> {
-        let mut asks = Vec::new();
+    ) -> Vec<(i64, CommandBody<'static>)> {
+        let mut removals = Vec::new();
         let publications = take_released(&mut self.publications, |entry| &entry.lifeline);
         for (registration_id, entry, how) in publications {
             logs.release(entry.original_registration_id, now_ns);
-            let ask = Operation::RemovePublication {
+            let command = CommandBody::RemovePublication {
                 registration_id,
                 revoke: how.revoke,
             };
-            asks.push((how.removal_id, ask));
+            removals.push((how.removal_id, command));
         }
         let subscriptions = take_released(&mut self.subscriptions, |entry| &entry.lifeline);
         // Close the images before calling any handler. They are no longer in a table, so nothing
@@ -85,18 +87,17 @@ impl Resources {
         }
         for (registration_id, mut entry, how) in subscriptions {
             entry.close_images(logs, handlers, now_ns);
-            asks.push((
-                how.removal_id,
-                Operation::RemoveSubscription { registration_id },
-            ));
+            let command = CommandBody::RemoveSubscription { registration_id };
+            removals.push((how.removal_id, command));
         }
         let counters = take_released(&mut self.counters, |entry| &entry.lifeline);
         for (registration_id, _, how) in counters {
-            asks.push((how.removal_id, Operation::RemoveCounter { registration_id }));
+            let command = CommandBody::RemoveCounter { registration_id };
+            removals.push((how.removal_id, command));
         }
         self.static_counters
             .retain(|lifeline| !lifeline.is_closed());
-        asks
+        removals
     }
 
     /// Closes all resources without involving the driver (spec 05 §2.9). Returns the registration
