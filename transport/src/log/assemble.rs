@@ -25,14 +25,24 @@ const CAPACITY_MAX: usize = MAX_MESSAGE_LENGTH as usize;
 /// header of a delivered message is safe to resume from.
 #[derive(Debug, Default)]
 pub struct ImageAssembler {
-    builder: Builder,
+    /// The reassembly buffer.
+    payload: Vec<u8>,
+    partial: Option<PartialMessage>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct PartialMessage {
+    first: Header,
+    /// The position at which the next fragment must start.
+    next_position: i64,
 }
 
 impl ImageAssembler {
     /// Creates an assembler with an initial buffer of `capacity` bytes.
     pub fn with_capacity(capacity: usize) -> Self {
         Self {
-            builder: Builder::with_capacity(capacity),
+            payload: Vec::with_capacity(capacity.min(CAPACITY_MAX)),
+            partial: None,
         }
     }
 
@@ -42,7 +52,7 @@ impl ImageAssembler {
         if is_whole(&fragment.header) {
             return handler(fragment);
         }
-        self.builder.on_part(fragment, uncontrolled(handler));
+        self.on_part(fragment, uncontrolled(handler));
     }
 
     /// Processes a fragment from a controlled poll. If it completes a message, this calls the
@@ -57,102 +67,12 @@ impl ImageAssembler {
         if is_whole(&fragment.header) {
             return handler(fragment);
         }
-        self.builder.on_part(fragment, handler)
+        self.on_part(fragment, handler)
     }
 
     /// Discards any partial message and frees the buffer.
     pub fn clear(&mut self) {
-        self.builder = Builder::default();
-    }
-}
-
-/// Reassembles the messages of several images, keyed by session id. Two images with the same
-/// session id each need their own [`ImageAssembler`].
-#[derive(Debug, Default)]
-pub struct Assembler {
-    builders: BTreeMap<i32, Builder>,
-    initial_capacity: usize,
-}
-
-impl Assembler {
-    /// Creates an assembler that gives each session an initial buffer of `capacity` bytes.
-    pub fn with_capacity(capacity: usize) -> Self {
-        Self {
-            builders: BTreeMap::new(),
-            initial_capacity: capacity,
-        }
-    }
-
-    /// Like [`ImageAssembler::on_fragment`], using the buffer of the fragment's session.
-    #[inline]
-    pub fn on_fragment(&mut self, fragment: Fragment<'_>, handler: impl FnOnce(Fragment<'_>)) {
-        if is_whole(&fragment.header) {
-            return handler(fragment);
-        }
-        if let Some(builder) = self.builder(&fragment.header) {
-            builder.on_part(fragment, uncontrolled(handler));
-        }
-    }
-
-    /// Like [`ImageAssembler::on_controlled_fragment`], using the buffer of the fragment's session.
-    #[inline]
-    pub fn on_controlled_fragment(
-        &mut self,
-        fragment: Fragment<'_>,
-        handler: impl FnOnce(Fragment<'_>) -> Action,
-    ) -> Action {
-        if is_whole(&fragment.header) {
-            return handler(fragment);
-        }
-        match self.builder(&fragment.header) {
-            Some(builder) => builder.on_part(fragment, handler),
-            None => Action::Continue,
-        }
-    }
-
-    /// Frees a session's buffer, and returns whether it had one. Call this when the session's image
-    /// has become unavailable.
-    pub fn free_session_buffer(&mut self, session_id: i32) -> bool {
-        self.builders.remove(&session_id).is_some()
-    }
-
-    /// Frees the buffers of all sessions.
-    pub fn clear(&mut self) {
-        self.builders.clear();
-    }
-
-    /// Returns the reassembly buffer of the header's session. Only a message's first fragment
-    /// creates one.
-    fn builder(&mut self, header: &Header) -> Option<&mut Builder> {
-        if header.is_begin() {
-            let capacity = self.initial_capacity;
-            let builder = self.builders.entry(header.session_id);
-            return Some(builder.or_insert_with(|| Builder::with_capacity(capacity)));
-        }
-        self.builders.get_mut(&header.session_id)
-    }
-}
-
-/// A reassembly buffer and the partial message in it.
-#[derive(Debug, Default)]
-struct Builder {
-    payload: Vec<u8>,
-    partial: Option<PartialMessage>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct PartialMessage {
-    first: Header,
-    /// The position at which the next fragment must start.
-    next_position: i64,
-}
-
-impl Builder {
-    fn with_capacity(capacity: usize) -> Self {
-        Self {
-            payload: Vec::with_capacity(capacity.min(CAPACITY_MAX)),
-            partial: None,
-        }
+        *self = Self::default();
     }
 
     fn on_part(
@@ -240,6 +160,73 @@ impl Builder {
         }
         let additional = capacity - self.payload.len();
         self.payload.try_reserve_exact(additional).is_ok()
+    }
+}
+
+/// Reassembles the messages of several images, keyed by session id. Two images with the same
+/// session id each need their own [`ImageAssembler`].
+#[derive(Debug, Default)]
+pub struct Assembler {
+    sessions: BTreeMap<i32, ImageAssembler>,
+    initial_capacity: usize,
+}
+
+impl Assembler {
+    /// Creates an assembler that gives each session an initial buffer of `capacity` bytes.
+    pub fn with_capacity(capacity: usize) -> Self {
+        Self {
+            sessions: BTreeMap::new(),
+            initial_capacity: capacity,
+        }
+    }
+
+    /// Like [`ImageAssembler::on_fragment`], using the buffer of the fragment's session.
+    #[inline]
+    pub fn on_fragment(&mut self, fragment: Fragment<'_>, handler: impl FnOnce(Fragment<'_>)) {
+        if is_whole(&fragment.header) {
+            return handler(fragment);
+        }
+        if let Some(session) = self.session(&fragment.header) {
+            session.on_part(fragment, uncontrolled(handler));
+        }
+    }
+
+    /// Like [`ImageAssembler::on_controlled_fragment`], using the buffer of the fragment's session.
+    #[inline]
+    pub fn on_controlled_fragment(
+        &mut self,
+        fragment: Fragment<'_>,
+        handler: impl FnOnce(Fragment<'_>) -> Action,
+    ) -> Action {
+        if is_whole(&fragment.header) {
+            return handler(fragment);
+        }
+        match self.session(&fragment.header) {
+            Some(session) => session.on_part(fragment, handler),
+            None => Action::Continue,
+        }
+    }
+
+    /// Frees a session's buffer, and returns whether it had one. Call this when the session's image
+    /// has become unavailable.
+    pub fn free_session_buffer(&mut self, session_id: i32) -> bool {
+        self.sessions.remove(&session_id).is_some()
+    }
+
+    /// Frees the buffers of all sessions.
+    pub fn clear(&mut self) {
+        self.sessions.clear();
+    }
+
+    /// Returns the reassembly buffer of the header's session. Only a message's first fragment
+    /// creates one.
+    fn session(&mut self, header: &Header) -> Option<&mut ImageAssembler> {
+        if header.is_begin() {
+            let capacity = self.initial_capacity;
+            let session = self.sessions.entry(header.session_id);
+            return Some(session.or_insert_with(|| ImageAssembler::with_capacity(capacity)));
+        }
+        self.sessions.get_mut(&header.session_id)
     }
 }
 
