@@ -243,6 +243,7 @@ fn registration_category(code: ErrorCode) -> &'static str {
 
 /// An error that lists all invalid settings of a client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", faults.join("; "))]
 pub struct ConfigError {
     /// One message per invalid setting, in the form `name=value: rule`.
     pub faults: Vec<String>,
@@ -255,11 +256,5 @@ impl ConfigError {
         } else {
             Err(Self { faults })
         }
-    }
-}
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.faults.join("; "))
     }
 }
