@@ -134,12 +134,8 @@ impl Stat {
         Path::new(&format!("/proc/{}", self.cnc.pid())).exists()
     }
 
-    /// Formats all allocated counters as a heading followed by `id: value - label` lines.
-    pub fn report(&self, now: Now) -> String {
-        self.report_of(&self.sample(now))
-    }
-
-    /// Like `report`, but formats the counters in `sample`, which the caller may have filtered.
+    /// Formats the counters in `sample`, which the caller may have filtered, as a heading followed
+    /// by `id: value - label` lines.
     pub fn report_of(&self, sample: &Sample) -> String {
         let now = sample.at;
         let id_width = self.counters.max_counter_id().to_string().len();
