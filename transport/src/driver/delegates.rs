@@ -183,9 +183,8 @@ pub(crate) struct SenderSettings {
     pub(crate) retransmit_linger_ns: i64,
     /// The maximum number of concurrent retransmissions to a group of receivers.
     pub(crate) max_resend: usize,
-    /// The maximum length of a retransmission, in initial windows (`rrwm`). `None` uses the default
-    /// of the flow control strategy.
-    pub(crate) retransmit_windows: Option<u32>,
+    /// The maximum length of a retransmission, in initial windows (`rrwm`).
+    pub(crate) retransmit_windows: u32,
 }
 
 /// A network publication's role in a response channel (03 §4.14).
@@ -201,20 +200,24 @@ pub(crate) enum Role {
 }
 
 /// The flow control strategy of a publication, with its parameters (03 §3).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum FlowControlSettings {
-    Unicast,
-    Max,
-    Min(GroupSettings),
-    Tagged { group: GroupSettings, tag: i64 },
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FlowControlSettings {
+    pub(crate) tracked: Tracked,
+    pub(crate) receiver_timeout_ns: i64,
+    /// The number of tracked receivers that the publication needs in order to be connected.
+    pub(crate) group_min_size: i32,
 }
 
-/// The settings of the `min` and `tagged` strategies, which wait for the slowest receiver.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct GroupSettings {
-    pub(crate) receiver_timeout_ns: i64,
-    /// The number of receivers that the publication needs in order to be connected.
-    pub(crate) group_min_size: i32,
+/// The receivers for whose slowest one a publication waits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Tracked {
+    /// Unicast and the `max` strategy, which have no parameters.
+    #[default]
+    Nobody,
+    /// The `min` strategy.
+    Everybody,
+    /// The `tagged` strategy, with its group tag.
+    Tagged(i64),
 }
 
 /// An ERR frame that was received for a publication.

@@ -314,7 +314,7 @@ fn publication(words: &Region) -> (Appender, SenderSeed) {
             role: Role::Plain,
             timestamp: None,
             end_delay_ns: 0,
-            flow_control: FlowControlSettings::Unicast,
+            flow_control: FlowControlSettings::default(),
             initial_window: 128 * 1024,
             ttl: 0,
             signal_eos: true,
@@ -323,7 +323,7 @@ fn publication(words: &Region) -> (Appender, SenderSeed) {
             retransmit_delay_ns: 0,
             retransmit_linger_ns: 10_000_000,
             max_resend: 16,
-            retransmit_windows: None,
+            retransmit_windows: 16,
         },
     };
     (buffer.take_appender().unwrap(), seed)

@@ -58,7 +58,7 @@ fn settings() -> SenderSettings {
         role: Role::Plain,
         timestamp: None,
         end_delay_ns: 0,
-        flow_control: FlowControlSettings::Unicast,
+        flow_control: FlowControlSettings::default(),
         initial_window: 128 * 1024,
         ttl: 0,
         signal_eos: true,
@@ -67,7 +67,7 @@ fn settings() -> SenderSettings {
         retransmit_delay_ns: 0,
         retransmit_linger_ns: 10 * MS,
         max_resend: 16,
-        retransmit_windows: None,
+        retransmit_windows: 16,
     }
 }
 

@@ -333,7 +333,7 @@ impl NetworkPublications {
         let mut batch = context.counters.batch();
         let endpoint_uri = channel.uri.to_string();
         let receivers =
-            new.flow_control_counter(&mut batch, &endpoint_uri, &settings.flow_control)?;
+            new.flow_control_counter(&mut batch, &endpoint_uri, settings.flow_control.tracked)?;
         let shown = new.log_counters(&mut batch, start)?;
         let counters = new.sender_counters(&mut batch, start, receivers)?;
         let log = PublicationLog::new(

@@ -8,7 +8,7 @@ use crate::{
             commands::{add_publication::AddPublication, reply::Refusal, work::CommandIds},
             counters::{AllocatedCounter, Batch, Ids, NO_OWNER},
         },
-        delegates::{FlowControlSettings, SenderCounters},
+        delegates::{SenderCounters, Tracked},
     },
 };
 
@@ -60,25 +60,23 @@ impl NewPublication<'_> {
         self,
         batch: &mut Batch<'_>,
         endpoint_uri: &str,
-        flow_control: &FlowControlSettings,
+        tracked: Tracked,
     ) -> Result<Option<AllocatedCounter>, Refusal> {
-        match flow_control {
-            FlowControlSettings::Unicast | FlowControlSettings::Max => Ok(None),
-            FlowControlSettings::Min(_) | FlowControlSettings::Tagged { .. } => {
-                let key = StreamKey {
-                    channel: endpoint_uri.as_bytes(),
-                    ..self.key()
-                };
-                let ids = Ids {
-                    owner_id: NO_OWNER,
-                    ..self.ids()
-                };
-                let kind = (type_id::FLOW_CONTROL_RECEIVERS, "fc-receivers");
-                batch
-                    .add(|counters| counters.stream(kind, &key, ids, 0))
-                    .map(Some)
-            }
+        if tracked == Tracked::Nobody {
+            return Ok(None);
         }
+        let key = StreamKey {
+            channel: endpoint_uri.as_bytes(),
+            ..self.key()
+        };
+        let ids = Ids {
+            owner_id: NO_OWNER,
+            ..self.ids()
+        };
+        let kind = (type_id::FLOW_CONTROL_RECEIVERS, "fc-receivers");
+        batch
+            .add(|counters| counters.stream(kind, &key, ids, 0))
+            .map(Some)
     }
 
     fn counter(

@@ -12,13 +12,17 @@ use crate::{
     driver::{
         conductor::{commands::reply::Refusal, context::Context, storage::NewLog},
         context::{DriverSettings, length},
-        delegates::{FlowControlSettings, GroupSettings, SenderSettings},
+        delegates::{FlowControlSettings, SenderSettings, Tracked},
         flow::GroupFlowControl,
     },
     frame::limits::HEARTBEAT_INTERVAL_NS,
     log::{Constants, Kind, LogBuffer, Shape, layout::log_length},
     uri::{FlowControl, GroupOptions, PublicationParams, UdpChannel, keys},
 };
+
+/// The retransmission limits in receiver windows, for unicast and for a group (03 §3.2, §3.3).
+const UNICAST_RETRANSMIT_WINDOWS: u32 = 16;
+const GROUP_RETRANSMIT_WINDOWS: u32 = 4;
 
 pub(crate) fn log_to_map(context: &Context, id: i64, params: &PublicationParams) -> NewLog {
     NewLog {
@@ -118,40 +122,39 @@ fn flow_control(
     channel: &UdpChannel,
 ) -> Result<FlowControlSettings, Refusal> {
     if !channel.has_group_semantics() {
-        return Ok(FlowControlSettings::Unicast);
+        return Ok(FlowControlSettings::default());
     }
-    let group = |options: GroupOptions| GroupSettings {
+    let tagged = |tag: Option<i64>| Tracked::Tagged(tag.unwrap_or(settings.flow_control_group_tag));
+    let none = GroupOptions::default();
+    let (tracked, options) = match channel.uri.flow_control()? {
+        None => match settings.multicast_flow_control {
+            GroupFlowControl::Max => (Tracked::Nobody, none),
+            GroupFlowControl::Min => (Tracked::Everybody, none),
+            GroupFlowControl::Tagged => (tagged(None), none),
+        },
+        Some(FlowControl::Max { .. }) => (Tracked::Nobody, none),
+        Some(FlowControl::Min(options)) => (Tracked::Everybody, options),
+        Some(FlowControl::Tagged { group_tag, options }) => (tagged(group_tag), options),
+    };
+    Ok(FlowControlSettings {
+        tracked,
         receiver_timeout_ns: options
             .receiver_timeout_ns
             .unwrap_or(settings.flow_control_receiver_timeout.0),
         group_min_size: options
             .group_min_size
             .unwrap_or(settings.flow_control_group_min_size),
-    };
-    let tagged = |options, tag: Option<i64>| FlowControlSettings::Tagged {
-        group: group(options),
-        tag: tag.unwrap_or(settings.flow_control_group_tag),
-    };
-    let none = GroupOptions::default();
-    Ok(match channel.uri.flow_control()? {
-        None => match settings.multicast_flow_control {
-            GroupFlowControl::Max => FlowControlSettings::Max,
-            GroupFlowControl::Min => FlowControlSettings::Min(group(none)),
-            GroupFlowControl::Tagged => tagged(none, None),
-        },
-        Some(FlowControl::Max { .. }) => FlowControlSettings::Max,
-        Some(FlowControl::Min(options)) => FlowControlSettings::Min(group(options)),
-        Some(FlowControl::Tagged { group_tag, options }) => tagged(options, group_tag),
     })
 }
 
-/// Returns the retransmission limit in receiver windows, if a group channel sets one (03 §3.4).
-fn retransmit_windows(channel: &UdpChannel) -> Result<Option<u32>, Refusal> {
+/// Returns the retransmission limit in receiver windows, which a group channel can set (03 §3.4).
+fn retransmit_windows(channel: &UdpChannel) -> Result<u32, Refusal> {
     if !channel.has_group_semantics() {
-        return Ok(None);
+        return Ok(UNICAST_RETRANSMIT_WINDOWS);
     }
     let flow_control = channel.uri.flow_control()?;
-    Ok(flow_control.and_then(FlowControl::retransmit_window_multiple))
+    let given = flow_control.and_then(FlowControl::retransmit_window_multiple);
+    Ok(given.unwrap_or(GROUP_RETRANSMIT_WINDOWS))
 }
 
 /// Checks that every parameter that the channel sets explicitly matches the existing publication

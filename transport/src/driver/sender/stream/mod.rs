@@ -146,7 +146,7 @@ impl Stream {
             status: log.status().clone(),
             state: seed.state,
             counters: seed.counters,
-            flow: FlowControl::new(&settings.flow_control),
+            flow: FlowControl::new(settings.flow_control),
             retransmits: Retransmits::new(
                 slots,
                 settings.retransmit_delay_ns,
@@ -185,7 +185,7 @@ impl Stream {
 
     pub(super) fn log_to(&mut self, events: &EventLog) {
         self.events = events.of_stream(self.session_id, self.stream_id);
-        self.flow.log_to(&self.events);
+        self.flow.events = self.events.clone();
     }
 
     /// Runs the publication's duty cycle: SETUP, retransmissions and data or, if there is no data,
@@ -518,8 +518,8 @@ impl Stream {
         let are_enough = self.flow.has_required_receivers();
         self.state
             .set_receivers(!self.receivers.is_empty(), are_enough);
-        if let (Some(counter), Some(count)) = (&self.counters.receivers, self.flow.receivers()) {
-            counter.store_release(count as i64);
+        if let Some(counter) = &self.counters.receivers {
+            counter.store_release(self.flow.receivers() as i64);
         }
     }
 

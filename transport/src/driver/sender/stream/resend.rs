@@ -38,10 +38,7 @@ impl Stream {
         if !(self.oldest()..self.position).contains(&position) {
             return;
         }
-        let windows = match self.settings.retransmit_windows {
-            Some(windows) => windows.into(),
-            None => self.flow.retransmit_windows(),
-        };
+        let windows = i64::from(self.settings.retransmit_windows);
         let window = self.settings.initial_window.min(shape.term_length() / 2);
         let longest = (i64::from(window) * windows)
             .min(shape.left_in_term(position).into())
