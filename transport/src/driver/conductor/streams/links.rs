@@ -4,7 +4,7 @@
 use std::fmt::Arguments;
 
 use super::{
-    subscribers::{Subscriber, Subscribers, Untethered},
+    subscribers::{Subscriber, Subscribers, Tether},
     subscriptions::Subscription,
 };
 use crate::{
@@ -196,29 +196,29 @@ pub(super) fn on_revoked(context: &mut Context, source: &mut dyn Source, positio
 /// active. Runs once per timer interval.
 pub(super) fn check_untethered(context: &mut Context, source: &mut dyn Source, limit: i64) {
     let join = source.join_position();
-    let events = source
+    let changes = source
         .subscribers_mut()
         .check_untethered(context.now_ns(), limit);
-    apply_untethered(context, source, join, events);
+    apply_untethered(context, source, join, changes);
 }
 
 /// Times out untethered subscribers that keep a draining stream from ending at `end`. Runs once per
 /// timer interval.
 pub(super) fn check_draining(context: &mut Context, source: &mut dyn Source, end: i64) {
-    let events = source
+    let changes = source
         .subscribers_mut()
         .check_draining(context.now_ns(), end);
-    apply_untethered(context, source, end, events);
+    apply_untethered(context, source, end, changes);
 }
 
 fn apply_untethered(
     context: &mut Context,
     source: &dyn Source,
     join: i64,
-    events: Vec<Untethered>,
+    changes: Vec<(i64, Tether)>,
 ) {
-    for event in events {
-        let (id, change) = event.change();
+    for (id, state) in changes {
+        let change = state.transition();
         note(
             context,
             source,
@@ -226,15 +226,16 @@ fn apply_untethered(
             format_args!("subscription={id} {change}"),
         );
         context.visits.wake(source.stream().id);
-        match event {
-            Untethered::Rests { .. } => {}
-            Untethered::Lost { .. } => send_unavailable(context, source, id),
-            Untethered::Closed { counter_id, .. } => context.free_counter(counter_id),
-            Untethered::Rejoins { .. } => {
-                if let Some(subscriber) = source.subscribers().get(id) {
-                    subscriber.position.word.store_release(join);
-                    send_available(context, source, id, subscriber.position.id);
-                }
+        let Some(Subscriber { position, .. }) = source.subscribers().get(id) else {
+            continue;
+        };
+        match state {
+            Tether::Resting => {}
+            Tether::Linger => send_unavailable(context, source, id),
+            Tether::Closed => context.free_counter(position.id),
+            Tether::Active => {
+                position.word.store_release(join);
+                send_available(context, source, id, position.id);
             }
         }
     }

@@ -33,39 +33,24 @@ pub(crate) struct Subscriber {
 
 /// The state of a subscriber. A tethered subscriber always stays `Active`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Tether {
+pub(super) enum Tether {
     Active,
+    /// The subscriber's image has become unavailable.
     Linger,
+    /// The subscriber no longer limits the stream, and will rejoin at the stream's join position.
     Resting,
+    /// The subscriber does not rejoin, and its counter is freed.
     Closed,
 }
 
-/// A state change of an untethered subscriber.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Untethered {
-    /// The subscriber's image becomes unavailable.
-    Lost { subscription_id: i64 },
-    /// The subscriber starts to rest, and no longer limits the stream.
-    Rests { subscription_id: i64 },
-    /// The subscriber rejoins at the stream's join position.
-    Rejoins { subscription_id: i64 },
-    /// The subscriber does not rejoin, and its counter must be freed.
-    Closed {
-        subscription_id: i64,
-        counter_id: i32,
-    },
-}
-
-impl Untethered {
-    /// Returns the subscription id, and the transition as Aeron's event log names it.
-    pub(super) fn change(self) -> (i64, &'static str) {
+impl Tether {
+    /// Returns the transition that leads to this state, as Aeron's event log names it.
+    pub(super) fn transition(self) -> &'static str {
         match self {
-            Self::Lost { subscription_id } => (subscription_id, "ACTIVE -> LINGER"),
-            Self::Rests { subscription_id } => (subscription_id, "LINGER -> RESTING"),
-            Self::Rejoins { subscription_id } => (subscription_id, "RESTING -> ACTIVE"),
-            Self::Closed {
-                subscription_id, ..
-            } => (subscription_id, "LINGER -> CLOSED"),
+            Self::Linger => "ACTIVE -> LINGER",
+            Self::Resting => "LINGER -> RESTING",
+            Self::Active => "RESTING -> ACTIVE",
+            Self::Closed => "LINGER -> CLOSED",
         }
     }
 }
@@ -110,39 +95,26 @@ impl Subscriber {
         self.state != Tether::Closed
     }
 
-    fn step(&mut self, now_ns: i64, limit: i64) -> Option<Untethered> {
+    /// Returns the subscription id and the new state, if the state changes.
+    fn step(&mut self, now_ns: i64, limit: i64) -> Option<(i64, Tether)> {
         let waited = now_ns - self.since_ns;
         let linger_ns = self
             .timeouts
             .linger_ns
             .unwrap_or(self.timeouts.window_limit_ns);
-        let subscription_id = self.subscription_id;
-        let (state, event) = match self.state {
+        self.state = match self.state {
             Tether::Active if self.is_tether || self.at() > limit => {
                 self.since_ns = now_ns;
                 return None;
             }
-            Tether::Active if waited > self.timeouts.window_limit_ns => {
-                (Tether::Linger, Untethered::Lost { subscription_id })
-            }
-            Tether::Linger if waited > linger_ns && self.is_rejoin => {
-                (Tether::Resting, Untethered::Rests { subscription_id })
-            }
-            Tether::Linger if waited > linger_ns => (
-                Tether::Closed,
-                Untethered::Closed {
-                    subscription_id,
-                    counter_id: self.position.id,
-                },
-            ),
-            Tether::Resting if waited > self.timeouts.resting_ns => {
-                (Tether::Active, Untethered::Rejoins { subscription_id })
-            }
+            Tether::Active if waited > self.timeouts.window_limit_ns => Tether::Linger,
+            Tether::Linger if waited > linger_ns && self.is_rejoin => Tether::Resting,
+            Tether::Linger if waited > linger_ns => Tether::Closed,
+            Tether::Resting if waited > self.timeouts.resting_ns => Tether::Active,
             Tether::Active | Tether::Linger | Tether::Resting | Tether::Closed => return None,
         };
-        self.state = state;
         self.since_ns = now_ns;
-        Some(event)
+        Some((self.subscription_id, self.state))
     }
 }
 
@@ -229,7 +201,7 @@ impl Subscribers {
 
     /// Like [`Self::check_untethered`], for a stream that has ended at `end`. Untethered
     /// subscribers must reach `end` within their timeout, and none rejoins.
-    pub(crate) fn check_draining(&mut self, now_ns: i64, end: i64) -> Vec<Untethered> {
+    pub(super) fn check_draining(&mut self, now_ns: i64, end: i64) -> Vec<(i64, Tether)> {
         let working = self.list.iter_mut().filter(|one| one.is_working());
         working
             .filter_map(|one| one.step(now_ns, end - 1))
@@ -237,8 +209,8 @@ impl Subscribers {
     }
 
     /// Advances the states of untethered subscribers, which must be past `limit` to stay active.
-    /// Runs once per timer interval.
-    pub(crate) fn check_untethered(&mut self, now_ns: i64, limit: i64) -> Vec<Untethered> {
+    /// Returns the subscription id and the new state for each change. Runs once per timer interval.
+    pub(super) fn check_untethered(&mut self, now_ns: i64, limit: i64) -> Vec<(i64, Tether)> {
         self.list
             .iter_mut()
             .filter_map(|subscriber| subscriber.step(now_ns, limit))
@@ -281,7 +253,7 @@ mod tests {
         subscribers.add(slow);
         subscribers.add(tethered);
         assert_eq!(subscribers.check_untethered(5 * SECOND, 100), []);
-        let lost = Untethered::Lost { subscription_id: 1 };
+        let lost = (1, Tether::Linger);
         assert_eq!(subscribers.check_untethered(5 * SECOND + 1, 100), [lost]);
         assert_eq!(
             subscribers.min_working(1_024),
@@ -290,14 +262,14 @@ mod tests {
         );
         assert_eq!(
             subscribers.check_untethered(11 * SECOND, 100),
-            [Untethered::Rests { subscription_id: 1 }]
+            [(1, Tether::Resting)]
         );
         assert_eq!(
             subscribers.min_working(1_024),
             Some(64),
             "a resting one does not"
         );
-        let rejoins = Untethered::Rejoins { subscription_id: 1 };
+        let rejoins = (1, Tether::Active);
         assert_eq!(subscribers.check_untethered(22 * SECOND, 100), [rejoins]);
     }
 
@@ -308,10 +280,7 @@ mod tests {
         subscribers.check_untethered(6 * SECOND, 1);
         assert_eq!(
             subscribers.check_untethered(12 * SECOND, 1),
-            [Untethered::Closed {
-                subscription_id: 7,
-                counter_id: 7
-            }]
+            [(7, Tether::Closed)]
         );
         assert_eq!(subscribers.remove(7), Some(None));
         assert_eq!(subscribers.remove(7), None);
