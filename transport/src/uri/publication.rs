@@ -77,6 +77,11 @@ impl Default for UntetheredTimeouts {
 }
 
 impl UntetheredTimeouts {
+    /// Returns `linger_ns`, or else the window limit timeout.
+    pub(crate) fn linger_or_limit_ns(self) -> i64 {
+        self.linger_ns.unwrap_or(self.window_limit_ns)
+    }
+
     /// Returns these timeouts with the channel's overrides applied. `linger_ns` is always `Some`.
     pub(super) fn with_overrides(self, uri: &ChannelUri) -> Result<Self, UriError> {
         let window_limit_ns = uri

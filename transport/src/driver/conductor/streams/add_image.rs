@@ -162,9 +162,7 @@ impl NewImage<'_> {
             receiver_window: params.initial_window_length,
             untethered_window_limit_timeout_ns: untethered.window_limit_ns,
             untethered_resting_timeout_ns: untethered.resting_ns,
-            untethered_linger_timeout_ns: untethered
-                .linger_ns
-                .unwrap_or(untethered.window_limit_ns),
+            untethered_linger_timeout_ns: untethered.linger_or_limit_ns(),
             group,
             is_response: params.is_response,
             rejoin: params.is_rejoin,

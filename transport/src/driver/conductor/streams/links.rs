@@ -128,13 +128,7 @@ fn timeouts(
     requested: UntetheredTimeouts,
 ) -> UntetheredTimeouts {
     let usual = context.settings.subscription_defaults().untethered;
-    let all = |of: UntetheredTimeouts| {
-        (
-            of.window_limit_ns,
-            of.linger_ns.unwrap_or(of.window_limit_ns),
-            of.resting_ns,
-        )
-    };
+    let all = |of: UntetheredTimeouts| (of.window_limit_ns, of.linger_or_limit_ns(), of.resting_ns);
     published
         .filter(|_| all(requested) == all(usual))
         .unwrap_or(requested)

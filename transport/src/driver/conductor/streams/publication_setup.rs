@@ -80,7 +80,7 @@ fn log_constants(
         linger_timeout_ns: params.linger_timeout_ns,
         untethered_window_limit_timeout_ns: untethered.window_limit_ns,
         untethered_resting_timeout_ns: untethered.resting_ns,
-        untethered_linger_timeout_ns: untethered.linger_ns.unwrap_or(untethered.window_limit_ns),
+        untethered_linger_timeout_ns: untethered.linger_or_limit_ns(),
         group,
         is_response: params.is_response,
         sparse: params.is_sparse,

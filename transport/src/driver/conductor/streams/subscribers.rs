@@ -98,10 +98,7 @@ impl Subscriber {
     /// Returns the subscription id and the new state, if the state changes.
     fn step(&mut self, now_ns: i64, limit: i64) -> Option<(i64, Tether)> {
         let waited = now_ns - self.since_ns;
-        let linger_ns = self
-            .timeouts
-            .linger_ns
-            .unwrap_or(self.timeouts.window_limit_ns);
+        let linger_ns = self.timeouts.linger_or_limit_ns();
         self.state = match self.state {
             Tether::Active if self.is_tether || self.at() > limit => {
                 self.since_ns = now_ns;
