@@ -122,7 +122,7 @@ impl Components {
             clients: &mut self.clients,
             subscriptions: &mut self.subscriptions,
             endpoints: &mut self.receive_endpoints,
-            sources: self.streams.sources(),
+            streams: &mut self.streams,
         }
     }
 
@@ -460,7 +460,7 @@ impl Components {
                 session_id,
             } => self.subscriptions.on_response_setup(
                 context,
-                &mut streams.sources(),
+                streams,
                 &mut self.receive_endpoints,
                 subscription_id,
                 session_id,
@@ -571,17 +571,12 @@ impl Components {
                 for publication in publications {
                     streams.release(context, publication, client_id, false);
                 }
-                subscriptions.remove_of_client(
-                    context,
-                    &mut streams.sources(),
-                    endpoints,
-                    client_id,
-                );
+                subscriptions.remove_of_client(context, streams, endpoints, client_id);
             });
         work += streams.ipc.check(context, subscriptions);
         work += streams.network.check(context);
         work += streams.images.check(context, endpoints);
-        work + subscriptions.check(context, &mut streams.sources())
+        work + subscriptions.check(context, streams)
     }
 
     /// Returns the clients, whose wakers the conductor tracks.

@@ -20,7 +20,7 @@ use crate::{
             names::resolve::{Purpose, read_channel},
             streams::{
                 responses::Handshake,
-                sources::Sources,
+                sources::Streams,
                 subscriptions::{
                     Subscription, SubscriptionKind, Subscriptions, unknown_subscription,
                 },
@@ -82,7 +82,7 @@ pub(crate) struct SubscriptionCommand<'a> {
     pub(crate) clients: &'a mut Clients,
     pub(crate) subscriptions: &'a mut Subscriptions,
     pub(crate) endpoints: &'a mut ReceiveEndpoints,
-    pub(crate) sources: Sources<'a>,
+    pub(crate) streams: &'a mut Streams,
 }
 
 impl SubscriptionCommand<'_> {
@@ -148,7 +148,7 @@ impl SubscriptionCommand<'_> {
     /// Registers a subscription, responds to the client, and then gives the subscription an image
     /// of each matching stream that already exists.
     pub(crate) fn register(
-        mut self,
+        self,
         add: AddSubscription,
         kind: SubscriptionKind,
     ) -> Result<Progress, Refusal> {
@@ -172,7 +172,7 @@ impl SubscriptionCommand<'_> {
             channel_status_id,
         });
         self.subscriptions
-            .add(self.context, &mut self.sources, subscription);
+            .add(self.context, self.streams, subscription);
         Ok(Progress::Done)
     }
 
@@ -211,11 +211,10 @@ impl SubscriptionCommand<'_> {
         Ok(())
     }
 
-    pub(crate) fn remove(mut self, registration_id: i64) -> Result<Progress, Refusal> {
-        let sources = &mut self.sources;
+    pub(crate) fn remove(self, registration_id: i64) -> Result<Progress, Refusal> {
         if !self
             .subscriptions
-            .remove(self.context, sources, self.endpoints, registration_id)
+            .remove(self.context, self.streams, self.endpoints, registration_id)
         {
             let client_id = self.request.client_id;
             let text = format!(
@@ -270,13 +269,13 @@ impl SubscriptionCommand<'_> {
     }
 
     pub(crate) fn add_local_destination(
-        mut self,
+        self,
         add: AddSubscription,
         kind: SubscriptionKind,
     ) -> Progress {
         let done = self.request.succeed(self.context);
         self.subscriptions
-            .add(self.context, &mut self.sources, add.into_subscription(kind));
+            .add(self.context, self.streams, add.into_subscription(kind));
         done
     }
 
@@ -314,7 +313,7 @@ impl SubscriptionCommand<'_> {
     }
 
     pub(crate) fn remove_destination(
-        mut self,
+        self,
         subscription_id: i64,
         channel: &str,
     ) -> Result<Progress, Refusal> {
@@ -332,7 +331,7 @@ impl SubscriptionCommand<'_> {
         let done = self.request.succeed(self.context);
         self.subscriptions.remove_local_destination(
             self.context,
-            &mut self.sources,
+            self.streams,
             subscription_id,
             channel,
         );

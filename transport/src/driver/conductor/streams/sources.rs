@@ -1,5 +1,5 @@
 //! The publications and images as a group: the operations that may concern any kind of them, and
-//! the view through which subscriptions find those that they can read.
+//! the lookups with which subscriptions find those that they can read.
 
 use taranis_runtime::composite;
 
@@ -22,7 +22,7 @@ use crate::{
 const REASON_MAX: usize = 1023;
 
 composite! {
-    /// The components behind the [`Sources`] of subscriptions.
+    /// The three kinds of source, and the endpoints by which spies choose among publications.
     pub(crate) struct Streams {
         data {
             pub(crate) send_endpoints: SendEndpoints,
@@ -34,15 +34,6 @@ composite! {
 }
 
 impl Streams {
-    pub(crate) fn sources(&mut self) -> Sources<'_> {
-        Sources {
-            ipc: &mut self.ipc,
-            network: &mut self.network,
-            images: &mut self.images,
-            send_endpoints: &self.send_endpoints,
-        }
-    }
-
     pub(crate) fn release(
         &mut self,
         context: &mut Context,
@@ -83,17 +74,7 @@ impl Streams {
         !self.ipc.ids(stream_id, Some(session_id)).is_empty()
             || !self.network.ids(stream_id, Some(session_id)).is_empty()
     }
-}
 
-/// The three kinds of source, and the endpoints by which spies choose among publications.
-pub(crate) struct Sources<'a> {
-    pub(crate) ipc: &'a mut IpcPublications,
-    pub(crate) network: &'a mut NetworkPublications,
-    pub(crate) images: &'a mut Images,
-    pub(crate) send_endpoints: &'a SendEndpoints,
-}
-
-impl Sources<'_> {
     /// Returns the ids of the sources with this stream id, of one session or of all, oldest first.
     pub(crate) fn ids(&self, place: Place, stream_id: i32, session_id: Option<i32>) -> Vec<i64> {
         match place {

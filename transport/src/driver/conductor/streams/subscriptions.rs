@@ -10,7 +10,7 @@ use taranis_runtime::{
 use super::{
     links::{self, Place, Source},
     responses::Handshake,
-    sources::Sources,
+    sources::Streams,
 };
 use crate::{
     command::ErrorCode,
@@ -78,8 +78,8 @@ impl Subscription {
     }
 
     /// Returns the ids of the existing sources that match the subscription.
-    fn wanted(&self, sources: &Sources<'_>) -> Vec<i64> {
-        self.matching(sources, self.session_id)
+    fn wanted(&self, streams: &Streams) -> Vec<i64> {
+        self.matching(streams, self.session_id)
     }
 
     /// Returns the only session that the subscription can be linked to, if there is just one. An
@@ -92,13 +92,13 @@ impl Subscription {
     }
 
     /// Returns the ids of the sources on the subscription's channel, of one session or of all.
-    fn matching(&self, sources: &Sources<'_>, session_id: Option<i32>) -> Vec<i64> {
+    fn matching(&self, streams: &Streams, session_id: Option<i32>) -> Vec<i64> {
         if self.awaits_session() {
             return Vec::new();
         }
-        let mut ids = sources.ids(self.place(), self.stream_id, session_id);
+        let mut ids = streams.ids(self.place(), self.stream_id, session_id);
         if let SubscriptionKind::Spy(channel) = &self.kind {
-            ids.retain(|id| sources.is_spied_by(*id, channel));
+            ids.retain(|id| streams.is_spied_by(*id, channel));
         }
         ids
     }
@@ -123,7 +123,7 @@ impl Subscriptions {
     pub(crate) fn add(
         &mut self,
         context: &mut Context,
-        sources: &mut Sources<'_>,
+        streams: &mut Streams,
         subscription: Subscription,
     ) {
         self.last_key += 1;
@@ -133,7 +133,7 @@ impl Subscriptions {
         self.by_client.insert((subscription.client_id, key));
         self.by_stream.insert(stream_key(&subscription, key));
         self.table.insert(key, subscription);
-        self.link_entry(context, sources, key);
+        self.link_entry(context, streams, key);
     }
 
     fn take(&mut self, key: i64) -> Option<Subscription> {
@@ -247,13 +247,13 @@ impl Subscriptions {
     }
 
     /// Links an entry to all existing sources that match it.
-    fn link_entry(&mut self, context: &mut Context, sources: &mut Sources<'_>, key: i64) {
+    fn link_entry(&mut self, context: &mut Context, streams: &mut Streams, key: i64) {
         let Some(subscription) = self.table.get(key) else {
             return;
         };
         let place = subscription.place();
-        for id in subscription.wanted(sources) {
-            if let Some(source) = sources.get_mut(place, id).filter(|one| one.accepts()) {
+        for id in subscription.wanted(streams) {
+            if let Some(source) = streams.get_mut(place, id).filter(|one| one.accepts()) {
                 self.link(context, source, key);
             }
         }
@@ -280,13 +280,13 @@ impl Subscriptions {
     }
 
     /// Retries the links that failed because no counter was free, and returns how many.
-    pub(crate) fn check(&mut self, context: &mut Context, sources: &mut Sources<'_>) -> usize {
+    pub(crate) fn check(&mut self, context: &mut Context, streams: &mut Streams) -> usize {
         let due = self
             .retries
             .slice(context.now_ns(), context.settings.timer_interval.0);
         for &key in due.iter().rev() {
             self.retries.remove(key);
-            self.link_entry(context, sources, key);
+            self.link_entry(context, streams, key);
         }
         due.len()
     }
@@ -295,12 +295,12 @@ impl Subscriptions {
     pub(crate) fn remove(
         &mut self,
         context: &mut Context,
-        sources: &mut Sources<'_>,
+        streams: &mut Streams,
         endpoints: &mut ReceiveEndpoints,
         registration_id: i64,
     ) -> bool {
         let keys: Vec<i64> = keys_of(&self.by_registration, registration_id).collect();
-        self.drop_entries(context, sources, endpoints, &keys);
+        self.drop_entries(context, streams, endpoints, &keys);
         !keys.is_empty()
     }
 
@@ -308,26 +308,26 @@ impl Subscriptions {
     pub(crate) fn remove_of_client(
         &mut self,
         context: &mut Context,
-        sources: &mut Sources<'_>,
+        streams: &mut Streams,
         endpoints: &mut ReceiveEndpoints,
         client_id: i64,
     ) {
         let keys: Vec<i64> = keys_of(&self.by_client, client_id).collect();
-        self.drop_entries(context, sources, endpoints, &keys);
+        self.drop_entries(context, streams, endpoints, &keys);
     }
 
     /// Removes entries and their links. No event is sent, because their client knows or is gone.
     fn drop_entries(
         &mut self,
         context: &mut Context,
-        sources: &mut Sources<'_>,
+        streams: &mut Streams,
         endpoints: &mut ReceiveEndpoints,
         keys: &[i64],
     ) {
         for gone in keys.iter().filter_map(|key| self.take(*key)) {
             context.note(Code::SubscriptionCleanup, &gone.channel);
-            for id in sources.ids(gone.place(), gone.stream_id, gone.linked_session()) {
-                if let Some(source) = sources.get_mut(gone.place(), id) {
+            for id in streams.ids(gone.place(), gone.stream_id, gone.linked_session()) {
+                if let Some(source) = streams.get_mut(gone.place(), id) {
                     links::drop_subscriber(context, source, gone.registration_id);
                 }
             }
@@ -356,7 +356,7 @@ impl Subscriptions {
     pub(crate) fn remove_local_destination(
         &mut self,
         context: &mut Context,
-        sources: &mut Sources<'_>,
+        streams: &mut Streams,
         registration_id: i64,
         channel: &str,
     ) {
@@ -365,9 +365,9 @@ impl Subscriptions {
             return;
         };
         let left = self.entries(registration_id);
-        let kept: BTreeSet<i64> = left.flat_map(|(_, one)| one.wanted(sources)).collect();
-        for id in gone.matching(sources, gone.linked_session()) {
-            if let Some(source) = sources.get_mut(gone.place(), id)
+        let kept: BTreeSet<i64> = left.flat_map(|(_, one)| one.wanted(streams)).collect();
+        for id in gone.matching(streams, gone.linked_session()) {
+            if let Some(source) = streams.get_mut(gone.place(), id)
                 && !kept.contains(&id)
             {
                 links::unlink(context, source, registration_id);
@@ -381,7 +381,7 @@ impl Subscriptions {
     pub(crate) fn on_response_setup(
         &mut self,
         context: &mut Context,
-        sources: &mut Sources<'_>,
+        streams: &mut Streams,
         endpoints: &mut ReceiveEndpoints,
         subscription_id: i64,
         offered: i32,
@@ -402,7 +402,7 @@ impl Subscriptions {
                 subscription.handshake = Some(Handshake::Complete);
                 self.set_session(key, Some(session_id));
                 endpoints.add_interest(context, endpoint, stream_id, Some(session_id));
-                self.link_entry(context, sources, key);
+                self.link_entry(context, streams, key);
             }
             Some(Handshake::Pending) => {
                 subscription.handshake = Some(Handshake::Failed);
