@@ -43,7 +43,6 @@ pub(crate) struct PublicationImage {
     endpoint: ReceiveEndpointId,
     session_id: i32,
     stream_id: i32,
-    path_text: Vec<u8>,
     /// The source identity, as `ip:port`.
     identity: Vec<u8>,
     /// The peer that set the image up, or `None` if its SETUP frame was plain.
@@ -110,7 +109,6 @@ impl PublicationImage {
             endpoint: request.endpoint,
             session_id: request.setup.session_id,
             stream_id: request.setup.stream_id,
-            path_text: path.as_os_str().as_encoded_bytes().to_vec(),
             identity: request.source.to_string().into_bytes(),
             peer: request.peer,
             subscribers: Subscribers::default(),
@@ -357,7 +355,7 @@ impl Source for PublicationImage {
             place: Place::Endpoint(self.endpoint),
             session_id: self.session_id,
             stream_id: self.stream_id,
-            log_file: &self.path_text,
+            log_file: self.path.as_os_str().as_encoded_bytes(),
             identity: &self.identity,
             untethered: None,
         }

@@ -9,7 +9,7 @@ use taranis_runtime::{
 };
 
 use super::{
-    links::{self, IPC_CHANNEL, Place, Source, Stream},
+    links::{self, Place, Source, Stream},
     publication_counters::NewPublication,
     publication_log::{PublicationLog, window},
     publication_setup::{confirm_match, init_log},
@@ -44,10 +44,6 @@ const SHORT_TERM: i64 = 1 << 20;
 /// publishers.
 #[derive(Debug)]
 struct IpcPublication {
-    registration_id: i64,
-    session_id: i32,
-    stream_id: i32,
-    params: PublicationParams,
     log: PublicationLog,
     subscribers: Subscribers,
     state: State,
@@ -70,15 +66,7 @@ enum State {
 
 impl Source for IpcPublication {
     fn stream(&self) -> Stream<'_> {
-        Stream {
-            id: self.registration_id,
-            place: Place::Ipc,
-            session_id: self.session_id,
-            stream_id: self.stream_id,
-            log_file: &self.log.path_text,
-            identity: IPC_CHANNEL,
-            untethered: Some(self.params.untethered),
-        }
+        self.log.stream(Place::Ipc)
     }
 
     fn log(&self) -> (&LogBuffer, i64) {
@@ -143,9 +131,9 @@ impl IpcPublication {
             self.aeron_holders.pop();
         }
         let fitting = if self.aeron_holders.is_empty() {
-            own_window(&self.params)
+            own_window(&self.log.params)
         } else {
-            window(&self.params)
+            window(&self.log.params)
         };
         std::mem::replace(&mut self.window, fitting) != fitting
     }
@@ -234,7 +222,7 @@ impl IpcPublication {
         // A client identifies itself as a Taranis client only after its first command, which may
         // already have added the publication.
         if self.fit_window(&context.counters) {
-            context.visits.wake(self.registration_id);
+            context.visits.wake(self.stream().id);
         }
         self.log.publish_position();
         self.log
@@ -300,8 +288,8 @@ impl IpcPublications {
             .get(&(add.stream_id, correlation_id(&add.params)));
         match id.and_then(|id| self.table.get(*id)) {
             Some(one) if !add.is_exclusive && one.state == State::Active => {
-                confirm_match(&one.params, one.session_id, &one.log, &add.params)?;
-                Ok(Some(one.registration_id))
+                confirm_match(&one.log, &add.params)?;
+                Ok(Some(one.stream().id))
             }
             Some(_) | None => Ok(None),
         }
@@ -310,7 +298,7 @@ impl IpcPublications {
     /// Returns the id of the subscription that a response publication answers. An IPC image has the
     /// id of its request publication, whose parameters name that subscription.
     pub(crate) fn answered_subscription(&self, responses: &PublicationParams) -> Option<i64> {
-        named_by(&self.table.get(named_by(responses)?)?.params)
+        named_by(&self.table.get(named_by(responses)?)?.log.params)
     }
 
     /// Creates a publication on its mapped log buffer.
@@ -324,22 +312,10 @@ impl IpcPublications {
         let (log, start) = init_log(context, new, region, false)?;
         let path = context.logs.publication_path(id);
         let mut batch = context.counters.batch();
-        let shown = new.log_counters(&mut batch, start)?;
-        let log = PublicationLog::new(
-            path,
-            log,
-            shown,
-            start,
-            add.is_exclusive,
-            context.now.mono_ns,
-        )?
-        .cleaned_ahead(context.settings.clean_ahead);
+        let log = PublicationLog::new(path, log, start, new, &mut batch, context.now.mono_ns)?
+            .cleaned_ahead(context.settings.clean_ahead);
         batch.keep();
         let publication = IpcPublication {
-            registration_id: id,
-            session_id: new.session_id,
-            stream_id: add.stream_id,
-            params: add.params,
             log,
             subscribers: Subscribers::default(),
             state: State::Active,
@@ -406,8 +382,8 @@ impl IpcPublications {
         let error = PublicationError {
             registration_id: id,
             destination_registration_id: -1,
-            session_id: publication.session_id,
-            stream_id: publication.stream_id,
+            session_id: publication.stream().session_id,
+            stream_id: publication.stream().stream_id,
             receiver_id: -1,
             group_tag: -1,
             source: ([127, 0, 0, 1], 0).into(),
@@ -449,7 +425,10 @@ impl IpcPublications {
         let Some(mut publication) = self.table.remove(context, id) else {
             return;
         };
-        let key = (publication.stream_id, correlation_id(&publication.params));
+        let key = (
+            publication.stream().stream_id,
+            correlation_id(&publication.log.params),
+        );
         if self.shared.get(&key) == Some(&id) {
             self.shared.remove(&key);
         }

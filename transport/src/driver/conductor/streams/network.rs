@@ -9,7 +9,7 @@ use taranis_runtime::{
 };
 
 use super::{
-    links::{self, IPC_CHANNEL, Place, Source, Stream},
+    links::{self, Place, Source, Stream},
     publication_counters::{NetworkCounters, NewPublication},
     publication_log::{PublicationLog, window},
     publication_setup::{confirm_match, confirm_spies, init_log, sender_settings},
@@ -32,17 +32,13 @@ use crate::{
         stream_state::{ConductorState, stream_state},
     },
     log::LogBuffer,
-    uri::{PublicationParams, TaggedPublication},
+    uri::TaggedPublication,
 };
 
 /// The conductor's state for a network publication.
 #[derive(Debug)]
 struct NetworkPublication {
-    registration_id: i64,
-    session_id: i32,
-    stream_id: i32,
     endpoint: SendEndpointId,
-    params: PublicationParams,
     log: PublicationLog,
     spies: Subscribers,
     counters: NetworkCounters,
@@ -63,15 +59,7 @@ enum State {
 
 impl Source for NetworkPublication {
     fn stream(&self) -> Stream<'_> {
-        Stream {
-            id: self.registration_id,
-            place: Place::Spied,
-            session_id: self.session_id,
-            stream_id: self.stream_id,
-            log_file: &self.log.path_text,
-            identity: IPC_CHANNEL,
-            untethered: Some(self.params.untethered),
-        }
+        self.log.stream(Place::Spied)
     }
 
     fn log(&self) -> (&LogBuffer, i64) {
@@ -109,7 +97,7 @@ impl NetworkPublication {
         if self.state != State::Active {
             return Visited::default();
         }
-        watches.set_window(window(&self.params));
+        watches.set_window(window(&self.log.params));
         self.shared.watch(watches);
         self.spies.watch(watches);
         Visited {
@@ -123,7 +111,7 @@ impl NetworkPublication {
     /// Updates `pub-pos`, raises the publisher limit, cleans old data and passes the spy position
     /// to the sender. Returns a work count, because publishers may be waiting for the limit.
     fn update(&mut self) -> usize {
-        let window = window(&self.params);
+        let window = window(&self.log.params);
         let position = self.log.publish_position();
         let sent = self.shared.sent_position();
         let is_connected = self.is_connected();
@@ -141,13 +129,13 @@ impl NetworkPublication {
             (sent, false)
         };
         // Keep the last term length of data, because receivers may still NAK it.
-        let spent = slowest - i64::from(self.params.term_length.value);
+        let spent = slowest - i64::from(self.log.params.term_length.value);
         usize::from(is_raised) + usize::from(self.log.clean(spent, window))
     }
 
     /// Returns whether the publication has enough receivers, or spies that simulate a connection.
     fn is_connected(&self) -> bool {
-        let spied = self.params.spies_simulate_connection && self.spies.has_working();
+        let spied = self.log.params.spies_simulate_connection && self.spies.has_working();
         self.shared.has_enough_receivers() || spied
     }
 
@@ -195,10 +183,10 @@ impl NetworkPublication {
             State::Linger => {
                 let waited = now_ns - self.last_activity_ns;
                 let is_over =
-                    self.shared.has_unicast_eos() || waited > self.params.linger_timeout_ns;
+                    self.shared.has_unicast_eos() || waited > self.log.params.linger_timeout_ns;
                 if !self.log.is_held() && is_over {
                     self.state = State::Done;
-                    let registration_id = self.registration_id;
+                    let registration_id = self.stream().id;
                     context
                         .to_sender
                         .send(ToSender::RemovePublication { registration_id });
@@ -212,11 +200,11 @@ impl NetworkPublication {
         // Any client can overwrite the counters and the connected flag, so restore them.
         self.log.publish_position();
         if self.log.is_connected() != self.is_connected() {
-            context.visits.wake(self.registration_id);
+            context.visits.wake(self.stream().id);
         }
         let sent = self.join_position();
         self.log.check_blocked(context, sent);
-        let window = window(&self.params);
+        let window = window(&self.log.params);
         links::check_untethered(context, self, sent - window + window / 4);
     }
 
@@ -282,9 +270,9 @@ impl NetworkPublications {
             .next()?;
         let tagged = self.table.get(*id)?;
         Some(TaggedPublication {
-            session_id: tagged.session_id,
-            mtu_length: tagged.log.mtu(),
-            term_length: tagged.params.term_length.value,
+            session_id: tagged.stream().session_id,
+            mtu_length: tagged.log.constants().mtu,
+            term_length: tagged.log.params.term_length.value,
         })
     }
 
@@ -299,9 +287,9 @@ impl NetworkPublications {
             .get(&(endpoint, add.stream_id, correlation_id(&add.params)));
         match id.and_then(|id| self.table.get(*id)) {
             Some(one) if !add.is_exclusive && one.state == State::Active => {
-                confirm_match(&one.params, one.session_id, &one.log, &add.params)?;
-                confirm_spies(&one.params, &add.params)?;
-                Ok(Some(one.registration_id))
+                confirm_match(&one.log, &add.params)?;
+                confirm_spies(&one.log.params, &add.params)?;
+                Ok(Some(one.stream().id))
             }
             Some(_) | None => Ok(None),
         }
@@ -309,7 +297,7 @@ impl NetworkPublications {
 
     /// Returns the id of the image that a response publication answers.
     pub(crate) fn answered_image(&self, id: i64) -> Option<i64> {
-        let params = &self.table.get(id)?.params;
+        let params = &self.table.get(id)?.log.params;
         named_by(params).filter(|_| params.is_response)
     }
 
@@ -334,17 +322,9 @@ impl NetworkPublications {
         let endpoint_uri = channel.uri.to_string();
         let receivers =
             new.flow_control_counter(&mut batch, &endpoint_uri, settings.flow_control.tracked)?;
-        let shown = new.log_counters(&mut batch, start)?;
+        let log = PublicationLog::new(path, log, start, new, &mut batch, context.now.mono_ns)?
+            .cleaned_ahead(context.settings.clean_ahead);
         let counters = new.sender_counters(&mut batch, start, receivers)?;
-        let log = PublicationLog::new(
-            path,
-            log,
-            shown,
-            start,
-            add.is_exclusive,
-            context.now.mono_ns,
-        )?
-        .cleaned_ahead(context.settings.clean_ahead);
         batch.keep();
         let seed = SenderSeed {
             endpoint,
@@ -358,11 +338,7 @@ impl NetworkPublications {
             settings,
         };
         let publication = NetworkPublication {
-            registration_id: id,
-            session_id: new.session_id,
-            stream_id: add.stream_id,
             endpoint,
-            params: add.params,
             log,
             spies: Subscribers::default(),
             counters,
@@ -449,11 +425,15 @@ impl NetworkPublications {
         let Some(mut gone) = self.table.remove(context, id) else {
             return;
         };
-        let key = (gone.endpoint, gone.stream_id, correlation_id(&gone.params));
+        let key = (
+            gone.endpoint,
+            gone.stream().stream_id,
+            correlation_id(&gone.log.params),
+        );
         if self.shared.get(&key) == Some(&id) {
             self.shared.remove(&key);
         }
-        if let Some(tag) = gone.params.entity_tag {
+        if let Some(tag) = gone.log.params.entity_tag {
             self.by_tag.remove(&(tag, id));
         }
         links::unlink_all(context, &mut gone);

@@ -1,6 +1,5 @@
 //! The allocation of a new publication's counters (spec 02 §7.4, 04 §2.6).
 
-use super::publication_log::PublisherCounters;
 use crate::{
     counters::{StreamKey, type_id},
     driver::{
@@ -28,7 +27,7 @@ impl NewPublication<'_> {
         self,
         batch: &mut Batch<'_>,
         start: i64,
-    ) -> Result<PublisherCounters, Refusal> {
+    ) -> Result<(AllocatedCounter, AllocatedCounter), Refusal> {
         let name = if self.add.is_exclusive {
             "pub-pos (exclusive)"
         } else {
@@ -36,7 +35,7 @@ impl NewPublication<'_> {
         };
         let position = self.counter(batch, (type_id::PUBLISHER_POSITION, name), start)?;
         let limit = self.counter(batch, (type_id::PUBLISHER_LIMIT, "pub-lmt"), start)?;
-        Ok(PublisherCounters { position, limit })
+        Ok((position, limit))
     }
 
     pub(super) fn sender_counters(

@@ -3,14 +3,22 @@
 
 use std::path::PathBuf;
 
+use super::{
+    links::{IPC_CHANNEL, Place, Stream},
+    publication_counters::NewPublication,
+};
 use crate::{
     command::{Event, PublicationReady},
     counters::SystemCounter,
     driver::{
         agenda::Watches,
-        conductor::{context::Context, counters::AllocatedCounter},
+        conductor::{
+            commands::reply::Refusal,
+            context::Context,
+            counters::{AllocatedCounter, Batch},
+        },
     },
-    log::{Cleaner, LogBuffer, LogError, Places as _, StatusWriter, Tails, Unblocker},
+    log::{Cleaner, Constants, LogBuffer, Places as _, StatusWriter, Tails, Unblocker},
     uri::PublicationParams,
 };
 
@@ -21,8 +29,7 @@ const CLEANED_PER_CYCLE: i64 = 64 * 1024;
 #[derive(Debug)]
 pub(crate) struct PublicationLog {
     path: PathBuf,
-    /// The path as the bytes that are sent to clients in events.
-    pub(crate) path_text: Vec<u8>,
+    pub(super) params: PublicationParams,
     log: LogBuffer,
     tails: Tails,
     cleaner: Cleaner,
@@ -40,35 +47,30 @@ pub(crate) struct PublicationLog {
     holders: usize,
 }
 
-/// The counters `pub-pos` and `pub-lmt`.
-pub(crate) struct PublisherCounters {
-    pub(super) position: AllocatedCounter,
-    pub(super) limit: AllocatedCounter,
-}
-
 impl PublicationLog {
-    /// Wraps a newly initialised log buffer. The `pub-pos` and `pub-lmt` counters must already hold
-    /// `start`, the initial position.
+    /// Wraps a newly initialised log buffer, whose initial position is `start`, and allocates its
+    /// counters `pub-pos` and `pub-lmt`.
     pub(crate) fn new(
         path: PathBuf,
         mut log: LogBuffer,
-        counters: PublisherCounters,
         start: i64,
-        is_exclusive: bool,
+        new: NewPublication<'_>,
+        batch: &mut Batch<'_>,
         now_ns: i64,
-    ) -> Result<Self, LogError> {
+    ) -> Result<Self, Refusal> {
+        let (position, limit_counter) = new.log_counters(batch, start)?;
         Ok(Self {
-            path_text: path.as_os_str().as_encoded_bytes().to_vec(),
             path,
+            params: new.add.params,
             tails: log.tails()?,
             cleaner: log.take_cleaner(start)?,
             unblocker: log.unblocker()?,
-            is_exclusive,
+            is_exclusive: new.add.is_exclusive,
             status: log.status_writer(),
             log,
-            position: counters.position,
+            position,
             limit: start,
-            limit_counter: counters.limit,
+            limit_counter,
             blocked_at: start,
             blocked_since_ns: now_ns,
             holders: 0,
@@ -95,12 +97,26 @@ impl PublicationLog {
             stream_id: constants.stream_id,
             limit_counter_id: self.limit_counter.id,
             channel_status_id,
-            log_file: &self.path_text,
+            log_file: self.path.as_os_str().as_encoded_bytes(),
         };
         if self.is_exclusive {
             Event::ExclusivePublicationReady(ready)
         } else {
             Event::PublicationReady(ready)
+        }
+    }
+
+    /// Returns the publication as the source that subscriptions find at `place`.
+    pub(super) fn stream(&self, place: Place) -> Stream<'_> {
+        let constants = self.log.constants();
+        Stream {
+            id: constants.registration_id,
+            place,
+            session_id: constants.session_id,
+            stream_id: constants.stream_id,
+            log_file: self.path.as_os_str().as_encoded_bytes(),
+            identity: IPC_CHANNEL,
+            untethered: Some(self.params.untethered),
         }
     }
 
@@ -113,12 +129,8 @@ impl PublicationLog {
         &self.log
     }
 
-    pub(crate) fn mtu(&self) -> i32 {
-        self.log.constants().mtu
-    }
-
-    pub(crate) fn initial_term_id(&self) -> i32 {
-        self.log.constants().initial_term_id
+    pub(crate) fn constants(&self) -> &Constants {
+        self.log.constants()
     }
 
     pub(crate) fn is_revoked(&self) -> bool {

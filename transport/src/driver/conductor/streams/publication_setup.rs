@@ -160,11 +160,10 @@ fn retransmit_windows(channel: &UdpChannel) -> Result<u32, Refusal> {
 /// Checks that every parameter that the channel sets explicitly matches the existing publication
 /// that it would share (04 §2.6).
 pub(super) fn confirm_match(
-    existing: &PublicationParams,
-    session_id: i32,
     log: &PublicationLog,
     requested: &PublicationParams,
 ) -> Result<(), Refusal> {
+    let (existing, constants) = (&log.params, log.constants());
     let confirm = |key: &str, existing: i32, requested: i32| {
         if existing == requested {
             return Ok(());
@@ -175,7 +174,7 @@ pub(super) fn confirm_match(
         Err(Refusal::invalid(text))
     };
     if let Some(id) = requested.session_id {
-        confirm("session-id", session_id, id)?;
+        confirm("session-id", constants.session_id, id)?;
     }
     for (key, old, new) in [
         ("mtu", existing.mtu_length, requested.mtu_length),
@@ -186,7 +185,7 @@ pub(super) fn confirm_match(
         }
     }
     if let Some(position) = requested.position {
-        let initial = log.initial_term_id();
+        let initial = constants.initial_term_id;
         confirm("init-term-id", initial, position.initial_term_id)?;
         // Compare with the publication's initial position, since its current one may be anywhere.
         let (term_id, term_offset) = existing
