@@ -10,7 +10,7 @@ use taranis_runtime::{
 
 use super::{
     links::{self, Place, Source, Stream},
-    publication_counters::{NetworkCounters, NewPublication},
+    publication_counters::NewPublication,
     publication_log::{PublicationLog, window},
     publication_setup::{confirm_match, confirm_spies, init_log, sender_settings},
     responses::{correlation_id, named_by},
@@ -41,7 +41,8 @@ struct NetworkPublication {
     endpoint: SendEndpointId,
     log: PublicationLog,
     spies: Subscribers,
-    counters: NetworkCounters,
+    /// The ids of the counters that the sender updates.
+    counter_ids: Vec<i32>,
     state: State,
     shared: ConductorState,
     last_activity_ns: i64,
@@ -324,7 +325,7 @@ impl NetworkPublications {
             new.flow_control_counter(&mut batch, &endpoint_uri, settings.flow_control.tracked)?;
         let log = PublicationLog::new(path, log, start, new, &mut batch, context.now.mono_ns)?
             .cleaned_ahead(context.settings.clean_ahead);
-        let counters = new.sender_counters(&mut batch, start, receivers)?;
+        let (counters, counter_ids) = new.sender_counters(&mut batch, start, receivers)?;
         batch.keep();
         let seed = SenderSeed {
             endpoint,
@@ -333,7 +334,7 @@ impl NetworkPublications {
             stream_id: add.stream_id,
             log: region,
             state,
-            counters: counters.for_sender(),
+            counters,
             receiver: new.receiver,
             settings,
         };
@@ -341,7 +342,7 @@ impl NetworkPublications {
             endpoint,
             log,
             spies: Subscribers::default(),
-            counters,
+            counter_ids,
             state: State::Active,
             shared,
             last_activity_ns: 0,
@@ -438,7 +439,7 @@ impl NetworkPublications {
         }
         links::unlink_all(context, &mut gone);
         let mut counter_ids = vec![gone.log.position.id, gone.log.limit_counter.id];
-        counter_ids.extend(gone.counters.ids());
+        counter_ids.extend(&gone.counter_ids);
         endpoints.release(context, gone.endpoint, &counter_ids);
         gone.log.free(context);
     }

@@ -38,20 +38,28 @@ impl NewPublication<'_> {
         Ok((position, limit))
     }
 
+    /// Allocates the other counters of a network publication. Returns the sender's handles to them
+    /// and to `receivers`, and the ids of all those.
     pub(super) fn sender_counters(
         self,
         batch: &mut Batch<'_>,
         start: i64,
         receivers: Option<AllocatedCounter>,
-    ) -> Result<NetworkCounters, Refusal> {
-        let mut make = |kind, value| self.counter(batch, kind, value);
-        Ok(NetworkCounters {
-            sender_position: make((type_id::SENDER_POSITION, "snd-pos"), start)?,
-            sender_limit: make((type_id::SENDER_LIMIT, "snd-lmt"), start)?,
+    ) -> Result<(SenderCounters, Vec<i32>), Refusal> {
+        let mut ids = Vec::new();
+        let mut keep = |counter: AllocatedCounter| {
+            ids.push(counter.id);
+            counter.word
+        };
+        let mut make = |kind, value| self.counter(batch, kind, value).map(&mut keep);
+        let counters = SenderCounters {
+            position: make((type_id::SENDER_POSITION, "snd-pos"), start)?,
+            limit: make((type_id::SENDER_LIMIT, "snd-lmt"), start)?,
             back_pressure: make((type_id::SENDER_BPE, "snd-bpe"), 0)?,
             naks_received: make((type_id::SENDER_NAKS_RECEIVED, "snd-naks-received"), 0)?,
-            receivers,
-        })
+            receivers: receivers.map(keep),
+        };
+        Ok((counters, ids))
     }
 
     /// Allocates `fc-receivers`, if the flow control strategy tracks its receivers.
@@ -98,40 +106,5 @@ impl NewPublication<'_> {
 
     fn ids(&self) -> Ids {
         Ids::new(self.request.correlation_id, self.request.client_id)
-    }
-}
-
-/// The counters of a network publication, other than `pub-pos` and `pub-lmt`.
-#[derive(Debug)]
-pub(crate) struct NetworkCounters {
-    sender_position: AllocatedCounter,
-    sender_limit: AllocatedCounter,
-    back_pressure: AllocatedCounter,
-    naks_received: AllocatedCounter,
-    receivers: Option<AllocatedCounter>,
-}
-
-impl NetworkCounters {
-    pub(super) fn for_sender(&self) -> SenderCounters {
-        SenderCounters {
-            position: self.sender_position.word.clone(),
-            limit: self.sender_limit.word.clone(),
-            back_pressure: self.back_pressure.word.clone(),
-            naks_received: self.naks_received.word.clone(),
-            receivers: self.receivers.as_ref().map(|counter| counter.word.clone()),
-        }
-    }
-
-    pub(crate) fn ids(&self) -> impl Iterator<Item = i32> {
-        let always = [
-            &self.sender_position,
-            &self.sender_limit,
-            &self.back_pressure,
-            &self.naks_received,
-        ];
-        always
-            .into_iter()
-            .chain(&self.receivers)
-            .map(|counter| counter.id)
     }
 }
