@@ -23,11 +23,11 @@ use super::{
     },
     completions::Completions,
     context::Context,
-    endpoints::{interfaces::ResolvedChannel, receive::ReceiveEndpoints, send::SendEndpoints},
+    endpoints::{receive::ReceiveEndpoints, send::SendEndpoints},
     names::{
         Names, Peers,
         peer_address::PeerOwner,
-        resolve::{Purpose, Resolution, Resolve},
+        resolve::{PendingChannel, Purpose, Resolution, Resolve},
     },
     streams::{
         image_requests::{ImageRequests, ImageTables},
@@ -49,7 +49,7 @@ use crate::{
         silence::Doubt,
     },
     loss_report::LossReport,
-    uri::CanonicalSuffixes,
+    uri::{CanonicalSuffixes, LocalInterface},
 };
 
 composite! {
@@ -387,9 +387,11 @@ impl Components {
         &mut self,
         context: &mut Context,
         request: CommandIds,
-        resolved: ResolvedChannel,
+        pending: PendingChannel,
+        interface: LocalInterface,
     ) -> Result<Progress, Refusal> {
-        let (mut channel, purpose) = resolved.finish(&mut self.suffixes)?;
+        let (names, purpose, suffixes) = (pending.names, pending.purpose, &mut self.suffixes);
+        let mut channel = names.channel(&pending.resolved, interface, purpose.role(), suffixes)?;
         self.names().1.recognise(&mut channel);
         if self.has_lost_owner(&purpose) {
             return Ok(request.succeed(context));

@@ -266,7 +266,9 @@ fn proceed(
             Ok(Progress::Resolves(channel)) => {
                 components.resolution(context, request).next_name(*channel)
             }
-            Ok(Progress::Resolved(channel)) => components.on_channel(context, request, *channel),
+            Ok(Progress::Resolved(channel, interface)) => {
+                components.on_channel(context, request, *channel, interface)
+            }
             Ok(Progress::Maps(step, log)) => {
                 let created = context.create_log(log, names);
                 if created.is_err() {

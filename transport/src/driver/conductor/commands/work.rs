@@ -15,11 +15,11 @@ use super::{
 use crate::{
     driver::conductor::{
         context::Context,
-        endpoints::interfaces::{ChooseInterface, ResolvedChannel},
+        endpoints::interfaces::ChooseInterface,
         names::resolve::{PendingChannel, Purpose, Resolve},
         storage::NewLog,
     },
-    uri::{ChannelUri, Resolved, UdpNames},
+    uri::{ChannelUri, LocalInterface, Resolved, UdpNames},
 };
 
 /// The client id and correlation id of a command.
@@ -91,8 +91,8 @@ pub(crate) enum Progress {
     Follows(CommandStep, i64),
     /// The command continues at once with the resolution of a channel.
     Resolves(Box<PendingChannel>),
-    /// The command continues at once with its resolved channel.
-    Resolved(Box<ResolvedChannel>),
+    /// The command continues at once with its resolved channel and the chosen interface.
+    Resolved(Box<PendingChannel>, LocalInterface),
 }
 
 impl Progress {

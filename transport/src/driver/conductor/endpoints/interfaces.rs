@@ -9,9 +9,9 @@ use crate::{
             reply::Refusal,
             work::{CommandStep, Progress, unexpected},
         },
-        names::resolve::{PendingChannel, Purpose},
+        names::resolve::PendingChannel,
     },
-    uri::{CanonicalSuffixes, InterfaceQuery, LocalInterface, UdpChannel},
+    uri::InterfaceQuery,
 };
 
 /// A resolved UDP channel that waits for the list of network interfaces.
@@ -19,13 +19,6 @@ use crate::{
 pub(crate) struct ChooseInterface {
     channel: PendingChannel,
     query: InterfaceQuery,
-}
-
-/// A UDP channel whose addresses and local interface are known.
-#[derive(Debug)]
-pub(crate) struct ResolvedChannel {
-    channel: PendingChannel,
-    interface: LocalInterface,
 }
 
 /// Selects the local interface for a resolved channel. If any interface will do, the command
@@ -47,22 +40,6 @@ impl ChooseInterface {
             return Err(unexpected("list of interfaces", outcome));
         };
         let interface = self.query.choose(up)?;
-        Ok(Progress::Resolved(Box::new(ResolvedChannel {
-            channel: self.channel,
-            interface,
-        })))
-    }
-}
-
-impl ResolvedChannel {
-    /// Returns the channel, and the command that it is for.
-    pub(crate) fn finish(
-        self,
-        suffixes: &mut CanonicalSuffixes,
-    ) -> Result<(UdpChannel, Purpose), Refusal> {
-        let (pending, interface) = (self.channel, self.interface);
-        let (names, role) = (pending.names, pending.purpose.role());
-        let channel = names.channel(&pending.resolved, interface, role, suffixes)?;
-        Ok((channel, pending.purpose))
+        Ok(Progress::Resolved(Box::new(self.channel), interface))
     }
 }
