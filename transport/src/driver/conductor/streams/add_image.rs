@@ -248,19 +248,11 @@ fn image_counters(
     })
 }
 
-/// Returns an error message if a SETUP's MTU is invalid, or if the MTU, the receiver window and the
-/// socket buffer do not fit each other.
+/// Returns an error message if a SETUP's MTU, the receiver window and the socket buffer do not fit
+/// each other. The receiver has already dropped a SETUP whose MTU is invalid by itself.
 fn mtu_error(mtu: i32, window: i32, buffer: Option<i32>) -> Option<String> {
     let buffer = buffer.unwrap_or(i32::MAX);
-    if mtu < 32 {
-        Some(format!("mtuLength={mtu} < DATA_HEADER_LENGTH=32"))
-    } else if mtu > 65_504 {
-        Some(format!("mtuLength={mtu} > MAX_UDP_PAYLOAD_LENGTH=65504"))
-    } else if mtu % 32 != 0 {
-        Some(format!(
-            "mtuLength={mtu} must be a multiple of FRAME_ALIGNMENT=32"
-        ))
-    } else if mtu > window {
+    if mtu > window {
         Some(format!("mtuLength={mtu} > initialWindowLength={window}"))
     } else if window > buffer {
         Some(format!(
