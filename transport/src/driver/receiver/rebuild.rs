@@ -18,25 +18,16 @@ use crate::{
 /// The length of the first part of a gap, which every scan examines.
 const MEASURED_ALWAYS: i64 = 32 << 10;
 
-/// The initial state and settings of an image's rebuild tracking.
-#[derive(Debug)]
-pub(crate) struct RebuildSettings {
-    pub(crate) join_position: i64,
-    pub(crate) congestion: Congestion,
-    /// The number of window updates per window of consumed data. A batch of datagrams can fill a
-    /// whole window at once, and earlier updates shorten the sender's stall.
-    pub(crate) updates_per_window: i32,
-    /// The cleaner, if old terms are to be zeroed as in Aeron.
-    pub(crate) cleaner: Option<Cleaner>,
-}
-
 /// The conductor's gap scanner and receiver window for one image.
 #[derive(Debug)]
 pub(crate) struct Rebuild {
     scanner: GapScanner,
     advertised: WindowUpdate,
+    /// The number of window updates per window of consumed data. A batch of datagrams can fill a
+    /// whole window at once, and earlier updates shorten the sender's stall.
     updates_per_window: i32,
     congestion: Congestion,
+    /// The cleaner, if old terms are to be zeroed as in Aeron.
     cleaner: Option<Cleaner>,
     /// Whether the next window update must be published, however small the change.
     is_urgent: bool,
@@ -45,17 +36,23 @@ pub(crate) struct Rebuild {
 }
 
 impl Rebuild {
-    pub(crate) fn new(scanner: GapScanner, settings: RebuildSettings) -> Self {
+    pub(crate) fn new(
+        scanner: GapScanner,
+        join_position: i64,
+        congestion: Congestion,
+        updates_per_window: i32,
+        cleaner: Option<Cleaner>,
+    ) -> Self {
         let advertised = WindowUpdate {
-            position: settings.join_position,
-            window: settings.congestion.window(),
+            position: join_position,
+            window: congestion.window(),
         };
         Self {
             scanner,
             advertised,
-            updates_per_window: settings.updates_per_window.max(1),
-            congestion: settings.congestion,
-            cleaner: settings.cleaner,
+            updates_per_window: updates_per_window.max(1),
+            congestion,
+            cleaner,
             is_urgent: true,
             long_gap_end: 0,
         }
@@ -155,13 +152,8 @@ mod tests {
         let region = Region::heap(log_length(TERM, PAGE_SIZE_MIN));
         let mut log = LogBuffer::create(region, constants, 0).unwrap();
         let mut inserter = log.take_inserter().unwrap();
-        let settings = RebuildSettings {
-            join_position: 0,
-            congestion: Congestion::Static { window: TERM },
-            updates_per_window: 4,
-            cleaner: None,
-        };
-        let mut rebuild = Rebuild::new(log.gap_scanner(), settings);
+        let congestion = Congestion::Static { window: TERM };
+        let mut rebuild = Rebuild::new(log.gap_scanner(), 0, congestion, 4, None);
         let mut gap_after_arrival = |position| {
             inserter.insert_frames(position, &datagram(position, &[32]), 64);
             let gap = rebuild.scan_for_nak(0, 64_064).gap.unwrap();

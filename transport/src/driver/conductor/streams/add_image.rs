@@ -21,7 +21,7 @@ use crate::{
         receiver::{
             congestion::{Congestion, CongestionSupplier, Cubic, CubicSettings},
             loss::{LossDetector, NakDelay},
-            rebuild::{Rebuild, RebuildSettings},
+            rebuild::Rebuild,
         },
     },
     log::{Constants, Kind, LogBuffer, Shape, layout::log_length},
@@ -92,15 +92,11 @@ impl NewImage<'_> {
             .min(request.setup.term_length / 2);
         let congestion = self.congestion(&context.settings, window, now_ns)?;
         let is_adaptive = matches!(congestion, Congestion::Cubic(_));
-        let settings = RebuildSettings {
-            join_position: join,
-            congestion,
-            updates_per_window: context.settings.status_messages_per_window,
-            cleaner: (!context.settings.clean_ahead)
-                .then(|| log.take_cleaner(join))
-                .transpose()?,
-        };
-        let rebuild = Rebuild::new(log.gap_scanner(), settings);
+        let cleaner = (!context.settings.clean_ahead)
+            .then(|| log.take_cleaner(join))
+            .transpose()?;
+        let updates = context.settings.status_messages_per_window;
+        let rebuild = Rebuild::new(log.gap_scanner(), join, congestion, updates, cleaner);
         let nak_delay = self.nak_delay(&context.settings, is_group)?;
         let loss = LossDetector::new(nak_delay);
 
