@@ -17,6 +17,7 @@ use taranis_runtime::{
 use super::{
     encryption::{Binding, Peer, Protection},
     image_state::ReceiverImageState,
+    receiver::dispatcher,
     stream_state::SenderState,
     timestamps::ReceiveStamps,
 };
@@ -292,20 +293,13 @@ pub(crate) enum ToReceiver {
         endpoint: ReceiveEndpointId,
         stream_id: i32,
         session_id: i32,
-        what: SessionStateKind,
+        what: dispatcher::State,
     },
     /// Makes the receiver drop an image's packets and send ERR frames to its sources (03 §4.10).
     RejectImage {
         correlation_id: i64,
         reason: Box<[u8]>,
     },
-}
-
-/// The session state that [`ToReceiver::Forget`] clears.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SessionStateKind {
-    InitInProgress,
-    CoolDown,
 }
 
 /// An event from the receiver to the conductor.

@@ -8,13 +8,14 @@ use taranis_runtime::{
 
 use super::{
     Closing, Receiver,
+    dispatcher::State,
     endpoint::{Destination, Endpoint},
     image::Image,
 };
 use crate::driver::{
     delegates::{
         FromReceiver, ReceiveControl, ReceiveDestination, ReceiveEndpointId, ReceiveEndpointSeed,
-        ReceiverSeed, SessionStateKind, ToReceiver,
+        ReceiverSeed, ToReceiver,
     },
     encryption::{Addresses, Outlet},
     timestamps::{RUN_BYTES_MAX, ReceiveStamps},
@@ -115,14 +116,7 @@ impl Receiver {
                 what,
             } => {
                 if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
-                    match what {
-                        SessionStateKind::InitInProgress => {
-                            endpoint.dispatcher.forget_init(stream_id, session_id)
-                        }
-                        SessionStateKind::CoolDown => {
-                            endpoint.dispatcher.forget_cool_down(stream_id, session_id)
-                        }
-                    }
+                    endpoint.dispatcher.forget(stream_id, session_id, what);
                 }
             }
             ToReceiver::RejectImage {
@@ -281,7 +275,9 @@ impl Receiver {
             }
             Err(error) => {
                 if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
-                    endpoint.dispatcher.forget_init(stream_id, session_id);
+                    endpoint
+                        .dispatcher
+                        .forget(stream_id, session_id, State::InitInProgress);
                 }
                 self.queues
                     .outbox

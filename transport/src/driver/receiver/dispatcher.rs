@@ -20,7 +20,7 @@ struct Interest {
 /// The state of a session. Sessions without a subscription have no state, because remote senders
 /// choose session ids and could otherwise exhaust memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+pub(crate) enum State {
     /// The receiver has requested a SETUP.
     PendingSetup,
     /// The conductor is creating the image.
@@ -161,19 +161,14 @@ impl Dispatcher {
         }
     }
 
-    /// Records that a SETUP produced no image, so that the next SETUP tries again.
-    pub(super) fn forget_init(&mut self, stream_id: i32, session_id: i32) {
-        self.forget(stream_id, session_id, State::InitInProgress);
-    }
-
-    /// Ends a session's cool-down, so that new data can create a new image.
-    pub(super) fn forget_cool_down(&mut self, stream_id: i32, session_id: i32) {
-        self.forget(stream_id, session_id, State::CoolDown);
-    }
-
-    /// Records that a requested SETUP did not arrive, so that new data requests another.
-    pub(super) fn forget_pending(&mut self, stream_id: i32, session_id: i32) {
-        self.forget(stream_id, session_id, State::PendingSetup);
+    /// Forgets a session if it is in `state`, so that it can be set up again. That is needed when a
+    /// requested SETUP did not arrive, when a SETUP produced no image, and when a cool-down ends.
+    pub(super) fn forget(&mut self, stream_id: i32, session_id: i32, state: State) {
+        if let Some(interest) = self.streams.get_mut(&stream_id)
+            && interest.states.get(&session_id) == Some(&state)
+        {
+            interest.states.remove(&session_id);
+        }
     }
 
     /// Returns the stream id and session id of each subscribed session that has no image yet.
@@ -189,14 +184,6 @@ impl Dispatcher {
     /// Returns whether any stream is subscribed.
     pub(super) fn has_interest(&self) -> bool {
         !self.streams.is_empty()
-    }
-
-    fn forget(&mut self, stream_id: i32, session_id: i32, state: State) {
-        if let Some(interest) = self.streams.get_mut(&stream_id)
-            && interest.states.get(&session_id) == Some(&state)
-        {
-            interest.states.remove(&session_id);
-        }
     }
 }
 
@@ -246,7 +233,7 @@ mod tests {
         );
         dispatcher.remove_image((7, 1), 42, false);
         assert_eq!(dispatcher.on_data(7, 1, false), OnData::Drop);
-        dispatcher.forget_cool_down(7, 1);
+        dispatcher.forget(7, 1, State::CoolDown);
         assert_eq!(dispatcher.on_data(7, 1, false), OnData::ElicitSetup);
     }
 
@@ -274,7 +261,7 @@ mod tests {
         assert_eq!(dispatcher.on_setup(7, 3, 2), OnSetup::OverLimit);
         dispatcher.add_image(7, 1, 42);
         assert_eq!(dispatcher.on_setup(7, 1, 2), OnSetup::Refresh(42));
-        dispatcher.forget_init(7, 2);
+        dispatcher.forget(7, 2, State::InitInProgress);
         assert_eq!(dispatcher.on_setup(7, 3, 2), OnSetup::Create);
     }
 

@@ -5,7 +5,10 @@ use std::net::SocketAddr;
 
 use taranis_runtime::io::Socket;
 
-use super::{dispatcher::Dispatcher, source::Source};
+use super::{
+    dispatcher::{Dispatcher, State},
+    source::Source,
+};
 use crate::{
     driver::{
         delegates::{ReceiveControl, ReceiveEndpointId},
@@ -109,7 +112,8 @@ impl Endpoint {
         now_ns: i64,
     ) {
         if self.pending.len() >= PENDING_MAX {
-            self.dispatcher.forget_pending(stream_id, session_id);
+            self.dispatcher
+                .forget(stream_id, session_id, State::PendingSetup);
             return;
         }
         let request = self.setup_request(stream_id, session_id);
@@ -142,7 +146,7 @@ impl Endpoint {
         self.pending.retain(|pending| {
             let is_over = now_ns >= pending.repeat_ns;
             if is_over {
-                dispatcher.forget_pending(pending.stream_id, pending.session_id);
+                dispatcher.forget(pending.stream_id, pending.session_id, State::PendingSetup);
             }
             !is_over
         });

@@ -10,7 +10,7 @@ use taranis_runtime::{
 
 use super::{
     Receiver,
-    dispatcher::{OnData, OnSetup},
+    dispatcher::{OnData, OnSetup, State},
     endpoint::ReplyPath,
     image::ReceiveOutcome,
     source::endpoint_of,
@@ -207,9 +207,11 @@ impl Receiver {
             OnSetup::Create if !self.queues.outbox.has_room_for_more() => {
                 // The conductor's queue is full. Do not buffer the request, because remote senders
                 // can invent any number of sessions. The next SETUP tries again.
-                endpoint
-                    .dispatcher
-                    .forget_init(setup.stream_id, setup.session_id);
+                endpoint.dispatcher.forget(
+                    setup.stream_id,
+                    setup.session_id,
+                    State::InitInProgress,
+                );
             }
             OnSetup::Create => {
                 let found = endpoint.destinations.by_socket(datagram.socket);

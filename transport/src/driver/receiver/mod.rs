@@ -20,7 +20,7 @@ mod cleaning_tests;
 mod commands;
 pub(crate) mod congestion;
 mod connections;
-mod dispatcher;
+pub(crate) mod dispatcher;
 mod endpoint;
 mod frames;
 mod image;

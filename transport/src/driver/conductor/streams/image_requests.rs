@@ -16,7 +16,8 @@ use crate::{
             commands::reply::Refusal, completions::Completions, context::Context,
             endpoints::receive::ReceiveEndpoints, storage::NewLog,
         },
-        delegates::{ImageRequest, SessionStateKind, ToReceiver},
+        delegates::{ImageRequest, ToReceiver},
+        receiver::dispatcher,
     },
 };
 
@@ -193,7 +194,7 @@ fn forget(context: &mut Context, request: &ImageRequest) {
         endpoint: request.endpoint,
         stream_id: request.setup.stream_id,
         session_id: request.setup.session_id,
-        what: SessionStateKind::InitInProgress,
+        what: dispatcher::State::InitInProgress,
     });
 }
 

@@ -22,11 +22,13 @@ use crate::{
         conductor::{
             context::Context, counters::AllocatedCounter, endpoints::receive::ReceiveEndpoints,
         },
-        delegates::{ImageRequest, ReceiveEndpointId, SessionStateKind, ToReceiver},
+        delegates::{ImageRequest, ReceiveEndpointId, ToReceiver},
         encryption::Peer,
         event_log::Code,
         image_state::ConductorImageState,
-        receiver::{congestion::CongestionInputs, loss::LossDetector, rebuild::Rebuild},
+        receiver::{
+            congestion::CongestionInputs, dispatcher, loss::LossDetector, rebuild::Rebuild,
+        },
     },
     frame::limits::EOS_STATUS_MESSAGE_MULTIPLE,
     log::{Gap, LogBuffer},
@@ -320,7 +322,7 @@ impl PublicationImage {
                 endpoint: self.endpoint,
                 stream_id: self.stream_id,
                 session_id: self.session_id,
-                what: SessionStateKind::CoolDown,
+                what: dispatcher::State::CoolDown,
             });
         }
         endpoints.release(context, self.endpoint);
