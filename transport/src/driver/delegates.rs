@@ -17,7 +17,7 @@ use taranis_runtime::{
 use super::{
     encryption::{Binding, Peer, Protection},
     image_state::ReceiverImageState,
-    receiver::dispatcher,
+    receiver::{dispatcher, source::Source},
     stream_state::SenderState,
     timestamps::ReceiveStamps,
 };
@@ -367,11 +367,10 @@ pub(crate) enum ReceiveControl {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ImageRequest {
     pub(crate) endpoint: ReceiveEndpointId,
-    pub(crate) destination: i64,
     pub(crate) setup: Setup,
-    /// The address to which status messages are sent.
-    pub(crate) control: SocketAddr,
-    pub(crate) source: SocketAddr,
+    pub(crate) source: Source,
+    /// The address from which the SETUP frame came.
+    pub(crate) from: SocketAddr,
     /// The peer that sealed the SETUP frame, or `None` if it was plain.
     pub(crate) peer: Option<Peer>,
     /// The origin for the log's metadata, if the channel has encryption.
@@ -391,9 +390,8 @@ pub(crate) struct ReceiverSeed {
     pub(crate) high_water_mark: Word64,
     /// The `rcv-naks-sent` counter.
     pub(crate) naks_sent: Word64,
-    /// The registration id of the destination on which the SETUP arrived.
-    pub(crate) destination: i64,
-    pub(crate) control: SocketAddr,
+    /// The source of the SETUP frame.
+    pub(crate) source: Source,
     /// The peer that sealed the SETUP frame, or `None` if it was plain.
     pub(crate) peer: Option<Peer>,
     pub(crate) settings: ReceiverSettings,

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::endpoint::Destinations;
+use super::{endpoint::Destinations, source::Source};
 use crate::{
     driver::{
         encryption::{Binding, Outlet, Peer},
@@ -126,15 +126,17 @@ impl Connections {
         self.connection(destination, None).binding.admit(peer)
     }
 
-    /// Returns whether the control frames for `destination` go to `control`, or have no address yet.
-    pub(super) fn answers_to(&self, destination: i64, control: SocketAddr) -> bool {
+    /// Returns whether the control frames for a source's destination go to that source, or have no
+    /// address yet.
+    pub(super) fn answers_to(&self, source: Source) -> bool {
+        let (destination, control) = (source.destination, source.control);
         let known = self.0.iter().find(|one| one.destination == destination);
         known.is_none_or(|one| one.control.is_none_or(|it| it == control))
     }
 
-    /// Records that a frame has arrived on `destination`.
-    pub(super) fn record_activity(&mut self, destination: i64, control: SocketAddr, now_ns: i64) {
-        let connection = self.connection(destination, Some(control));
+    /// Records that a frame has arrived from `source`.
+    pub(super) fn record_activity(&mut self, source: Source, now_ns: i64) {
+        let connection = self.connection(source.destination, Some(source.control));
         connection.last_activity_ns = now_ns;
         connection.frame_ns = now_ns;
     }

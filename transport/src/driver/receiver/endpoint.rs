@@ -3,12 +3,9 @@
 
 use std::net::SocketAddr;
 
-use taranis_runtime::io::Socket;
+use taranis_runtime::io::{Datagram, Socket};
 
-use super::{
-    dispatcher::{Dispatcher, State},
-    source::Source,
-};
+use super::dispatcher::{Dispatcher, State};
 use crate::{
     driver::{
         delegates::{ReceiveControl, ReceiveEndpointId},
@@ -70,13 +67,6 @@ struct PendingSetup {
     repeat_ns: i64,
 }
 
-/// The destination at which a datagram has arrived, and the address to which replies go.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ReplyPath {
-    pub(super) destination: i64,
-    pub(super) control: SocketAddr,
-}
-
 impl Endpoint {
     pub(super) fn new(id: ReceiveEndpointId, receiver_id: i64, group_tag: Option<i64>) -> Self {
         Self {
@@ -108,7 +98,7 @@ impl Endpoint {
         &mut self,
         net: &mut Outlet<'_>,
         (stream_id, session_id): (i32, i32),
-        source: Source,
+        data: &Datagram<'_>,
         now_ns: i64,
     ) {
         if self.pending.len() >= PENDING_MAX {
@@ -118,8 +108,7 @@ impl Endpoint {
         }
         let request = self.setup_request(stream_id, session_id);
         // If the send queue is full, the request is repeated after the pending SETUP times out.
-        self.destinations
-            .send(net, source.destination, request.frame(), source.reply);
+        self.destinations.reply(net, data, request.frame());
         self.pending.push(PendingSetup {
             stream_id,
             session_id,
@@ -267,15 +256,6 @@ impl Destination {
         }
     }
 
-    /// Returns the address for replies that belong to no image: the multicast group's control
-    /// address, or else `source`.
-    pub(super) fn reply_to(&self, source: SocketAddr) -> SocketAddr {
-        match self.control {
-            Some(ReceiveControl::Group(group)) => group,
-            Some(ReceiveControl::Explicit(_)) | None => source,
-        }
-    }
-
     /// Returns the address for the control frames of an image whose data comes from `source`.
     pub(super) fn control_for(&self, source: SocketAddr) -> SocketAddr {
         self.fixed_control().unwrap_or(source)
@@ -345,6 +325,18 @@ impl Destinations {
             .iter()
             .find(|one| one.registration_id == destination);
         found.is_some_and(|one| one.send(net, frame, to))
+    }
+
+    /// Queues a reply that belongs to no image. It goes to the multicast group's control address, or
+    /// else to the source of `datagram`.
+    pub(super) fn reply(&self, net: &mut Outlet<'_>, datagram: &Datagram<'_>, frame: &[u8]) {
+        if let Some(destination) = self.by_socket(datagram.socket) {
+            let to = match destination.control {
+                Some(ReceiveControl::Group(group)) => group,
+                Some(ReceiveControl::Explicit(_)) | None => datagram.from,
+            };
+            destination.send(net, frame, to);
+        }
     }
 
     pub(super) fn remove(&mut self, registration_id: i64) -> Option<Destination> {

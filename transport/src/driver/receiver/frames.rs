@@ -11,7 +11,6 @@ use taranis_runtime::{
 use super::{
     Receiver,
     dispatcher::{OnData, OnSetup, State},
-    endpoint::ReplyPath,
     image::ReceiveOutcome,
     source::endpoint_of,
 };
@@ -136,7 +135,7 @@ impl Receiver {
         match endpoint.dispatcher.on_data(stream_id, session_id, is_end) {
             OnData::Drop => ReceiveOutcome::Taken,
             OnData::ElicitSetup => {
-                endpoint.elicit_setup(net, (stream_id, session_id), source, now_ns);
+                endpoint.elicit_setup(net, (stream_id, session_id), &run.first(), now_ns);
                 self.endpoint_agenda.wake(endpoint.id.0);
                 ReceiveOutcome::Taken
             }
@@ -149,13 +148,9 @@ impl Receiver {
                     endpoint
                         .destinations
                         .record_activity(source.destination, now_ns);
-                    let reply = ReplyPath {
-                        destination: source.destination,
-                        control: source.control,
-                    };
                     // A heartbeat has no length.
                     self.has_new_data |= header.frame_length != 0 || is_end;
-                    image.receive(data, run, reply, &self.system, now_ns)
+                    image.receive(data, run, source, &self.system, now_ns)
                 }
                 None => ReceiveOutcome::Taken,
             },
@@ -191,7 +186,7 @@ impl Receiver {
                     endpoint
                         .destinations
                         .record_activity(source.destination, now_ns);
-                    image.refresh(source.destination, source.control, now_ns);
+                    image.refresh(source, now_ns);
                     self.agenda.wake(id);
                 }
             }
@@ -220,10 +215,9 @@ impl Receiver {
                 }
                 let request = ImageRequest {
                     endpoint: endpoint.id,
-                    destination: source.destination,
                     setup: *setup,
-                    control: source.control,
-                    source: datagram.from,
+                    source,
+                    from: datagram.from,
                     origin: net.origin(datagram.socket, peer),
                     peer,
                 };
@@ -270,9 +264,7 @@ impl Receiver {
         let mut frame = [0; Rttm::LENGTH];
         if answer.encode(&mut frame).is_ok() {
             // If the send queue is full, the reply is lost, as it could be on the network.
-            endpoint
-                .destinations
-                .send(net, source.destination, &frame, source.reply);
+            endpoint.destinations.reply(net, datagram, &frame);
         }
     }
 }

@@ -7,7 +7,6 @@ use taranis_runtime::{io::Run, mem::Word64};
 
 use super::{
     connections::{Connections, ControlSender},
-    endpoint::ReplyPath,
     joined,
     repairs::Repairs,
     source::Source,
@@ -86,9 +85,9 @@ impl Image {
         let mut log = LogBuffer::attach(seed.log)?;
         let join = seed.state.high_water_mark();
         let mut connections = Connections::default();
-        connections.record_activity(seed.destination, seed.control, now_ns);
+        connections.record_activity(seed.source, now_ns);
         if let Some(peer) = seed.peer {
-            connections.admit(seed.destination, peer);
+            connections.admit(seed.source.destination, peer);
         }
         let status = log.status_writer();
         status.set_active_transport_count(1);
@@ -144,9 +143,8 @@ impl Image {
     }
 
     /// Records activity from a source that has repeated its SETUP.
-    pub(super) fn refresh(&mut self, destination: i64, control: SocketAddr, now_ns: i64) {
-        self.connections
-            .record_activity(destination, control, now_ns);
+    pub(super) fn refresh(&mut self, source: Source, now_ns: i64) {
+        self.connections.record_activity(source, now_ns);
         if self.highest == self.join && self.rejected.is_none() {
             // The sender may have missed the first status message, and sends nothing without one.
             self.sm_due_ns = now_ns - 1;
@@ -201,7 +199,7 @@ impl Image {
         &mut self,
         datagram: &DataDatagram<'_>,
         run: &Run<'_>,
-        reply: ReplyPath,
+        source: Source,
         system: &ReceiverSystem,
         now_ns: i64,
     ) -> ReceiveOutcome {
@@ -220,16 +218,14 @@ impl Image {
         if proposed > self.over_run_position {
             system.over_runs.increment();
         } else if datagram.is_heartbeat() {
-            self.on_heartbeat(datagram, reply, position, system, now_ns);
+            self.on_heartbeat(datagram, source, position, system, now_ns);
         } else if position < self.last_sm_position {
             system.under_runs.increment();
             if proposed >= self.last_sm_position - i64::from(self.settings.max_window) {
-                self.connections
-                    .record_activity(reply.destination, reply.control, now_ns);
+                self.connections.record_activity(source, now_ns);
             }
         } else {
-            self.connections
-                .record_activity(reply.destination, reply.control, now_ns);
+            self.connections.record_activity(source, now_ns);
             self.state.set_last_packet_ns(now_ns);
             let is_late = position < self.highest;
             let whole = if self.inserter.is_untouched(position) {
@@ -314,7 +310,7 @@ impl Image {
     fn on_heartbeat(
         &mut self,
         datagram: &DataDatagram<'_>,
-        reply: ReplyPath,
+        source: Source,
         position: i64,
         system: &ReceiverSystem,
         now_ns: i64,
@@ -329,20 +325,16 @@ impl Image {
             Some(StreamState::Ended | StreamState::Revoked)
         );
         let is_revoked = datagram.stream_state() == Some(StreamState::Revoked);
-        self.connections
-            .record_activity(reply.destination, reply.control, now_ns);
+        self.connections.record_activity(source, now_ns);
         if is_end
             && !self.is_end_of_stream
-            && let Some(end) = self.connections.end(reply.destination, position)
+            && let Some(end) = self.connections.end(source.destination, position)
         {
             self.end_stream(end, is_revoked, system);
         }
         self.track_missing(position, now_ns);
         // A sender whose address has changed gets no status messages. It needs a new image.
-        if self
-            .connections
-            .answers_to(reply.destination, reply.control)
-        {
+        if self.connections.answers_to(source) {
             self.state.set_last_packet_ns(now_ns);
         }
         self.inserter.reach(position);

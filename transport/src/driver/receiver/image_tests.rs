@@ -15,11 +15,9 @@ use super::{
     source::Source,
 };
 use crate::{
-    driver::encryption::Peer,
-    driver::receiver::endpoint::ReplyPath,
     driver::{
         delegates::{ReceiveEndpointId, ReceiverSeed, ReceiverSettings},
-        encryption::Outlet,
+        encryption::{Outlet, Peer},
         image_state::{ConductorImageState, WindowUpdate, image_state},
         network_counters::ReceiverSystem,
     },
@@ -58,6 +56,14 @@ pub(super) fn source(destination: i64) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, 1], 1_000 + destination as u16))
 }
 
+/// Returns the source of the frames that arrive on a destination from its usual address.
+fn usual(destination: i64) -> Source {
+    Source {
+        destination,
+        control: source(destination),
+    }
+}
+
 /// Returns the conductor's handle to a new image on `log`, and the data from which the receiver
 /// creates that image. `words` holds its `rcv-hwm` and `rcv-naks-sent` counters.
 pub(super) fn seed(
@@ -75,8 +81,7 @@ pub(super) fn seed(
         state,
         high_water_mark: words.word64(0).unwrap(),
         naks_sent: words.word64(8).unwrap(),
-        destination: FIRST,
-        control: source(FIRST),
+        source: usual(FIRST),
         peer: None,
         settings: ReceiverSettings {
             reliable,
@@ -175,16 +180,16 @@ impl Fixture {
         destination: i64,
         now_ns: i64,
     ) -> ReceiveOutcome {
+        self.receive_from(bytes, usual(destination), now_ns)
+    }
+
+    fn receive_from(&mut self, bytes: &[u8], source: Source, now_ns: i64) -> ReceiveOutcome {
         let datagram = DataDatagram::decode(bytes).unwrap();
         let run = Run {
             socket: self.socket(),
-            from: source(destination),
+            from: source.control,
             bytes,
             segment: bytes.len(),
-        };
-        let source = ReplyPath {
-            destination,
-            control: source(destination),
         };
         let system = &self.system;
         match self.image.receive(&datagram, &run, source, system, now_ns) {
@@ -196,12 +201,8 @@ impl Fixture {
     /// Delivers a run of coalesced datagrams to the image, and returns the number of bytes
     /// consumed. Invalid datagrams are counted.
     pub(super) fn receive_run(&mut self, first: &DataDatagram<'_>, run: &Run<'_>) -> usize {
-        let source = ReplyPath {
-            destination: FIRST,
-            control: run.from,
-        };
         let system = &self.system;
-        match self.image.receive(first, run, source, system, 0) {
+        match self.image.receive(first, run, usual(FIRST), system, 0) {
             ReceiveOutcome::Joined(taken) => return taken,
             ReceiveOutcome::Taken => {}
             ReceiveOutcome::Invalid => {
@@ -244,15 +245,7 @@ impl Fixture {
     }
 
     pub(super) fn heartbeat(&mut self, position: i64, state: StreamState, destination: i64) {
-        let mut bytes = [0; 32];
-        let heartbeat = Heartbeat {
-            session_id: 5,
-            stream_id: 6,
-            term_id: INITIAL_TERM + (position / i64::from(TERM)) as i32,
-            term_offset: (position % i64::from(TERM)) as i32,
-            state,
-        };
-        heartbeat.encode(&mut bytes).unwrap();
+        let bytes = heartbeat(position, state);
         assert_eq!(self.receive(&bytes, destination, 0), ReceiveOutcome::Taken);
     }
 
@@ -263,6 +256,19 @@ impl Fixture {
     fn rebuilt(&self) -> i64 {
         self.scanner.scan(0, self.highest()).position
     }
+}
+
+fn heartbeat(position: i64, state: StreamState) -> [u8; 32] {
+    let mut bytes = [0; 32];
+    let heartbeat = Heartbeat {
+        session_id: 5,
+        stream_id: 6,
+        term_id: INITIAL_TERM + (position / i64::from(TERM)) as i32,
+        term_offset: (position % i64::from(TERM)) as i32,
+        state,
+    };
+    heartbeat.encode(&mut bytes).unwrap();
+    bytes
 }
 
 /// Returns a datagram of data frames with these payload lengths.
@@ -478,7 +484,7 @@ fn an_added_destination_gets_status_messages_until_it_times_out() {
 #[test]
 fn a_setup_keeps_a_source_alive() {
     let mut fixture = Fixture::advertised();
-    fixture.image.refresh(SECOND, source(SECOND), MS);
+    fixture.image.refresh(usual(SECOND), MS);
     fixture.window_update(64);
     assert_eq!(fixture.turn(MS).len(), 2);
     assert_eq!(fixture.status.active_transport_count(), 2);
@@ -603,7 +609,7 @@ fn a_corrupted_high_water_mark_is_corrected() {
 fn a_repeated_setup_is_answered_at_once_while_no_data_has_arrived() {
     let mut fixture = Fixture::advertised();
     assert!(fixture.turn(MS).is_empty());
-    fixture.image.refresh(FIRST, source(FIRST), 2 * MS);
+    fixture.image.refresh(usual(FIRST), 2 * MS);
     assert_eq!(fixture.turn(2 * MS).len(), 1);
     assert!(fixture.turn(3 * MS).is_empty());
 }
@@ -612,43 +618,14 @@ fn a_repeated_setup_is_answered_at_once_while_no_data_has_arrived() {
 #[test]
 fn heartbeats_from_another_address_keep_an_image_alive_only_if_they_are_authenticated() {
     let mut fixture = Fixture::advertised();
-    let moved = source(SECOND);
-    let mut bytes = [0; 32];
-    let heartbeat = Heartbeat {
-        session_id: 5,
-        stream_id: 6,
-        term_id: INITIAL_TERM,
-        term_offset: 0,
-        state: StreamState::Open,
+    let moved = Source {
+        destination: FIRST,
+        control: source(SECOND),
     };
-    heartbeat.encode(&mut bytes).unwrap();
     for (now_ns, peer, expected_ns) in [(MS, None, 0), (2 * MS, Some(Peer::SAMPLE), 2 * MS)] {
-        let (destination, control) = (FIRST, moved);
-        assert!(fixture.image.admits(
-            Source {
-                destination,
-                control,
-                reply: moved
-            },
-            peer
-        ));
-        let run = Run {
-            socket: fixture.socket(),
-            from: moved,
-            bytes: &bytes,
-            segment: bytes.len(),
-        };
-        let (datagram, reply) = (
-            DataDatagram::decode(&bytes).unwrap(),
-            ReplyPath {
-                destination,
-                control,
-            },
-        );
-        fixture
-            .image
-            .receive(&datagram, &run, reply, &fixture.system, now_ns);
+        assert!(fixture.image.admits(moved, peer));
+        fixture.receive_from(&heartbeat(0, StreamState::Open), moved, now_ns);
         assert_eq!(fixture.conductor.last_packet_ns(), expected_ns);
     }
-    assert_eq!(fixture.turn(SM_TIMEOUT + 3 * MS)[0].1, moved);
+    assert_eq!(fixture.turn(SM_TIMEOUT + 3 * MS)[0].1, moved.control);
 }

@@ -32,7 +32,7 @@ mod joined_tests;
 pub(crate) mod loss;
 pub(crate) mod rebuild;
 pub(crate) mod repairs;
-mod source;
+pub(crate) mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
 

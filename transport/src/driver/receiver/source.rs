@@ -10,15 +10,13 @@ use taranis_runtime::{
 use super::endpoint::Endpoint;
 use crate::driver::delegates::ReceiveEndpointId;
 
-/// The origin of a datagram, and the addresses for replies to it.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Source {
+/// The origin of a datagram, as an image knows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Source {
     /// The registration id of the destination on which the datagram arrived.
     pub(super) destination: i64,
     /// The address for an image's control frames.
     pub(super) control: SocketAddr,
-    /// The address for other replies: the datagram's source, or the multicast control address.
-    pub(super) reply: SocketAddr,
 }
 
 /// Returns the endpoint on which a datagram arrived, and its origin.
@@ -32,7 +30,6 @@ pub(super) fn endpoint_of<'e>(
     let source = Source {
         destination: destination.registration_id,
         control: destination.control_for(datagram.from),
-        reply: destination.reply_to(datagram.from),
     };
     Some((endpoint, source))
 }

@@ -113,8 +113,7 @@ impl NewImage<'_> {
             state,
             high_water_mark: counters.high_water_mark.word.clone(),
             naks_sent: counters.naks_sent.word.clone(),
-            destination: request.destination,
-            control: request.control,
+            source: request.source,
             peer: request.peer,
             settings: ReceiverSettings {
                 reliable: params.is_reliable,

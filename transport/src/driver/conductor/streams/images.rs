@@ -111,7 +111,7 @@ impl PublicationImage {
             endpoint: request.endpoint,
             session_id: request.setup.session_id,
             stream_id: request.setup.stream_id,
-            identity: request.source.to_string().into_bytes(),
+            identity: request.from.to_string().into_bytes(),
             peer: request.peer,
             subscribers: Subscribers::default(),
             responses: if request.setup.wants_response() {
@@ -131,7 +131,7 @@ impl PublicationImage {
                 request.setup.session_id,
                 request.setup.stream_id,
                 parts.channel,
-                request.source.to_string(),
+                request.from.to_string(),
             ),
             reported_to: join,
             state: State::Active,
