@@ -8,14 +8,31 @@ use taranis_runtime::{
     io::{Completions as _, Datagram},
 };
 
-use super::{Sender, endpoint::Audience};
+use super::{
+    Sender,
+    endpoint::{Audience, Endpoint},
+    stream::Stream,
+};
 use crate::{
     driver::{
-        delegates::{FromSender, PublicationError, Role, SendEndpointId},
+        agenda::Agenda,
+        delegates::{FromSender, Outbox, PublicationError, Role},
         encryption::{Opened, Outlet, Peer},
+        network_counters::SenderSystem,
     },
     frame::{ErrorFrame, Frame, Nak, ResponseSetup, Rttm, StatusMessage},
 };
+
+/// The handling of one control frame: where and when it arrived, and what it can affect beside its
+/// stream.
+struct Control<'a> {
+    endpoint: &'a mut Endpoint,
+    from: SocketAddr,
+    now_ns: i64,
+    agenda: &'a mut Agenda,
+    system: &'a SenderSystem,
+    outbox: &'a mut Outbox<FromSender>,
+}
 
 impl Sender {
     /// Processes the control frames from receivers, and returns the number of datagrams.
@@ -55,84 +72,59 @@ impl Sender {
         if self.tap.drops(datagram.bytes) {
             return;
         }
-        let Some(&id) = self.by_socket.get(&datagram.socket) else {
+        let id = self.by_socket.get(&datagram.socket);
+        let Some(endpoint) = id.and_then(|id| self.endpoints.get_mut(id.0)) else {
             return;
         };
         let Ok(frame) = Frame::decode(datagram.bytes) else {
             self.system.invalid_packets.increment();
             return;
         };
-        if peer.is_some_and(|peer| !self.admits(id, &frame, datagram.from, peer)) {
-            return net.count_wrong_peer();
-        }
-        let is_valid = match frame {
-            Frame::StatusMessage(message) => {
-                self.on_status_message(id, &message, datagram.from, now_ns)
-            }
-            Frame::Nak(nak) => self.on_nak(id, &nak, now_ns),
-            Frame::Error(error) => {
-                self.on_error(id, &error, datagram.from);
-                true
-            }
-            Frame::Rttm(rttm) => {
-                self.on_rttm(id, &rttm, net, now_ns);
-                true
-            }
-            Frame::ResponseSetup(setup) => {
-                self.on_response_setup(id, &setup);
-                true
-            }
-            // As in Aeron, frames that are unsupported or not meant for a sender are ignored.
-            _ => true,
-        };
-        if !is_valid {
-            self.system.invalid_packets.increment();
-        }
-    }
-
-    /// Returns whether the stream that a sealed frame names, if any, takes frames from `peer`.
-    fn admits(
-        &mut self,
-        endpoint_id: SendEndpointId,
-        frame: &Frame<'_>,
-        from: SocketAddr,
-        peer: Peer,
-    ) -> bool {
-        let (stream_id, session_id) = match frame {
+        let (stream_id, session_id) = match &frame {
             Frame::StatusMessage(it) => (it.stream_id, it.session_id),
             Frame::Nak(it) => (it.stream_id, it.session_id),
             Frame::Error(it) => (it.stream_id, it.session_id),
             Frame::Rttm(it) => (it.stream_id, it.session_id),
             Frame::ResponseSetup(it) => (it.stream_id, it.session_id),
-            _ => return true,
+            // As in Aeron, frames that are unsupported or not meant for a sender are ignored.
+            _ => return,
         };
-        let id = self.index.get(&(endpoint_id, stream_id, session_id));
-        let stream = id.and_then(|id| self.streams.get_mut(*id));
-        let both = stream.zip(self.endpoints.get(endpoint_id.0));
-        both.is_none_or(|(stream, endpoint)| stream.admits(endpoint, from, peer))
-    }
-
-    /// Handles a status message, and returns whether it is valid.
-    fn on_status_message(
-        &mut self,
-        endpoint_id: SendEndpointId,
-        message: &StatusMessage,
-        from: SocketAddr,
-        now_ns: i64,
-    ) -> bool {
-        let Some(endpoint) = self.endpoints.get_mut(endpoint_id.0) else {
-            return true;
-        };
-        let key = (endpoint.id, message.stream_id, message.session_id);
-        let stream = self
-            .index
-            .get(&key)
-            .and_then(|id| self.streams.get_mut(*id));
-        if message
-            .check(stream.as_ref().map(|stream| stream.term_length()))
-            .is_err()
+        let id = self.index.get(&(endpoint.id, stream_id, session_id));
+        let mut stream = id.and_then(|id| self.streams.get_mut(*id));
+        if let Some((stream, peer)) = stream.as_mut().zip(peer)
+            && !stream.admits(endpoint, datagram.from, peer)
         {
-            return false;
+            return net.count_wrong_peer();
+        }
+        let control = Control {
+            endpoint,
+            from: datagram.from,
+            now_ns,
+            agenda: &mut self.agenda,
+            system: &self.system,
+            outbox: &mut self.queues.outbox,
+        };
+        match (frame, stream) {
+            (Frame::StatusMessage(message), stream) => control.on_status_message(&message, stream),
+            (Frame::Error(error), stream) => control.on_error(&error, stream),
+            (Frame::Nak(nak), Some(stream)) => control.on_nak(&nak, stream),
+            (Frame::Rttm(rttm), Some(stream)) => control.on_rttm(&rttm, stream, net),
+            (Frame::ResponseSetup(setup), Some(stream)) => {
+                control.on_response_setup(&setup, stream)
+            }
+            // The other frames for an unknown stream do not count as invalid.
+            _ => {}
+        }
+    }
+}
+
+impl Control<'_> {
+    fn on_status_message(self, message: &StatusMessage, stream: Option<&mut Stream>) {
+        let (endpoint, from, now_ns) = (self.endpoint, self.from, self.now_ns);
+        let term_length = stream.as_ref().map(|stream| stream.term_length());
+        if message.check(term_length).is_err() {
+            self.system.invalid_packets.increment();
+            return;
         }
         self.system.status_messages_received.increment();
         if let Some(stream) = &stream
@@ -140,13 +132,13 @@ impl Sender {
             && !stream.is_plausible(message)
         {
             self.system.status_messages_rejected.increment();
-            return true;
+            return;
         }
         if stream.is_some() || endpoint.learns_destinations() {
             endpoint.on_status_message(message, from, now_ns);
         }
         let Some(stream) = stream else {
-            return true;
+            return;
         };
         self.agenda.wake(stream.registration_id);
         let responds = stream.settings.role == Role::Responses;
@@ -155,104 +147,79 @@ impl Sender {
             stream.audience = Audience::Only(from);
         }
         if stream.audience == Audience::Nobody {
-            return true;
+            return;
         }
         let was_connected = stream.was_connected;
         stream.on_status_message(message, endpoint.is_unicast(), now_ns);
         if responds && stream.was_connected && !was_connected {
             let registration_id = stream.registration_id;
-            self.queues
-                .outbox
+            self.outbox
                 .push(FromSender::ResponseConnected { registration_id });
         }
-        true
     }
 
     /// Forwards an RSP_SETUP frame to the conductor. If the conductor's queue is full, the frame is
     /// dropped, and the peer repeats it.
-    fn on_response_setup(&mut self, endpoint_id: SendEndpointId, setup: &ResponseSetup) {
-        let key = (endpoint_id, setup.stream_id, setup.session_id);
-        let stream = self.index.get(&key).and_then(|id| self.streams.get(*id));
-        if let Some(Role::Requests { subscription_id }) = stream.map(|one| one.settings.role)
-            && self.queues.outbox.has_room_for_more()
+    fn on_response_setup(self, setup: &ResponseSetup, stream: &Stream) {
+        if let Role::Requests { subscription_id } = stream.settings.role
+            && self.outbox.has_room_for_more()
         {
-            self.queues.outbox.send(FromSender::ResponseSetup {
+            self.outbox.send(FromSender::ResponseSetup {
                 subscription_id,
                 session_id: setup.response_session_id,
             });
         }
     }
 
-    /// Handles a NAK, and returns whether it is valid. A NAK for an unknown stream counts as valid.
-    fn on_nak(&mut self, endpoint_id: SendEndpointId, nak: &Nak, now_ns: i64) -> bool {
-        let key = (endpoint_id, nak.stream_id, nak.session_id);
-        let id = self.index.get(&key);
-        let Some(stream) = id.and_then(|id| self.streams.get_mut(*id)) else {
-            return true;
-        };
+    fn on_nak(self, nak: &Nak, stream: &mut Stream) {
         if nak.check(stream.term_length()).is_err() {
-            return false;
+            self.system.invalid_packets.increment();
+            return;
         }
         self.system.naks_received.increment();
         self.agenda.wake(stream.registration_id);
-        stream.on_nak(nak, &self.system, now_ns);
-        true
+        stream.on_nak(nak, self.system, self.now_ns);
     }
 
-    fn on_error(&mut self, endpoint_id: SendEndpointId, error: &ErrorFrame<'_>, from: SocketAddr) {
+    fn on_error(self, error: &ErrorFrame<'_>, stream: Option<&mut Stream>) {
         self.system.errors_received.increment();
-        let Some(endpoint) = self.endpoints.get(endpoint_id.0) else {
-            return;
-        };
-        let key = (endpoint.id, error.stream_id, error.session_id);
-        let id = self.index.get(&key);
-        let Some(stream) = id.and_then(|id| self.streams.get_mut(*id)) else {
+        let Some(stream) = stream else {
             return;
         };
         // If the conductor's queue is full, ignore the error and keep the receiver, which will
         // repeat it.
-        if !self.queues.outbox.has_room_for_more() || !stream.on_error(error.receiver_id) {
+        if !self.outbox.has_room_for_more() || !stream.on_error(error.receiver_id) {
             return;
         }
         self.agenda.wake(stream.registration_id);
         let report = PublicationError {
             registration_id: stream.registration_id,
-            destination_registration_id: endpoint.destination_of(error.receiver_id, from),
+            destination_registration_id: self.endpoint.destination_of(error.receiver_id, self.from),
             session_id: error.session_id,
             stream_id: error.stream_id,
             receiver_id: error.receiver_id,
             group_tag: error.group_tag.unwrap_or(-1),
-            source: from,
+            source: self.from,
             error_code: error.error_code,
             message: String::from_utf8_lossy(error.text).into(),
         };
-        self.queues
-            .outbox
+        self.outbox
             .send(FromSender::PublicationError(Box::new(report)));
     }
 
     /// Answers a receiver's round-trip measurement. As in Aeron, the reply goes to the same
     /// addresses as the stream's data.
-    fn on_rttm(
-        &mut self,
-        endpoint_id: SendEndpointId,
-        rttm: &Rttm,
-        net: &mut Outlet<'_>,
-        now_ns: i64,
-    ) {
-        let Some(endpoint) = self.endpoints.get_mut(endpoint_id.0) else {
+    fn on_rttm(self, rttm: &Rttm, stream: &Stream, net: &mut Outlet<'_>) {
+        if !rttm.wants_answer() {
             return;
-        };
-        let key = (endpoint.id, rttm.stream_id, rttm.session_id);
-        let stream = self.index.get(&key).and_then(|id| self.streams.get(*id));
-        let Some(stream) = stream.filter(|_| rttm.wants_answer()) else {
-            return;
-        };
+        }
         net.send_only_to(stream.receiver());
         let mut frame = [0; Rttm::LENGTH];
         if rttm.answer().encode(&mut frame).is_ok() {
             // If the send queue is full, the reply is lost, as it could be on the network.
-            let _ = endpoint.send_copy(net, &frame, stream.audience, now_ns, |_| {});
+            let _ = self
+                .endpoint
+                .send_copy(net, &frame, stream.audience, self.now_ns, |_| {});
         }
     }
 }
