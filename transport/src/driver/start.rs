@@ -72,6 +72,19 @@ pub enum StartError {
     Entropy(io::Error),
 }
 
+impl From<ConfigError> for StartError {
+    fn from(error: ConfigError) -> Self {
+        Self::Settings(vec![error])
+    }
+}
+
+/// The conductor refuses something at startup only if it has no counter left for it.
+impl From<Refusal> for StartError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Layout(refusal.text().to_owned())
+    }
+}
+
 /// A media driver's three agents and its directory. The caller runs the agents on threads.
 ///
 /// Clients may attach as soon as this value exists, but get no response until the conductor runs.
@@ -169,9 +182,7 @@ impl MediaDriver {
                  to require once all peers have encryption"
             );
         }
-        let started = self.conductor.encrypt(encryption);
-        let (worker, [sender, receiver]) =
-            started.map_err(|refusal| StartError::Layout(refusal.text().to_owned()))?;
+        let (worker, [sender, receiver]) = self.conductor.encrypt(encryption)?;
         (self.sender.links, self.receiver.links) = (Some(sender), Some(receiver));
         self.sender.opened = vec![0; Links::SCRATCH_BYTES];
         self.receiver.opened = vec![0; Links::SCRATCH_BYTES];
@@ -205,7 +216,8 @@ impl MediaDriver {
         let loss_report = create_loss_report(&settings, &directory, names)?;
         let mut counters = create_counters(&settings, &cnc, now)?;
         let look_ups = create_look_ups(&settings, &mut counters)?;
-        let gossip = create_gossip(&settings, &mut counters)?;
+        let gossip = settings.gossip()?.map(|it| Gossip::new(it, &mut counters));
+        let gossip = gossip.transpose()?;
         let (events, event_log) = EventLog::open(&settings);
         let mut reply = create_reply(&cnc, &counters, events)?;
         for refusal in gossip.iter().flat_map(Gossip::refusals) {
@@ -287,7 +299,7 @@ fn check_page_size(
         Bytes(huge),
         directory.display()
     );
-    Err(StartError::Settings(vec![ConfigError::Contradiction(text)]))
+    Err(ConfigError::Contradiction(text).into())
 }
 
 fn create_network(
@@ -311,8 +323,7 @@ fn create_network(
         stall::SENDER.tracker(counters, settings.sender_cycle_threshold),
         rounds,
     );
-    let tap = || Tap::new(settings, events).map_err(|error| StartError::Settings(vec![error]));
-    (sender.tap, receiver.tap) = (tap()?, tap()?);
+    (sender.tap, receiver.tap) = (Tap::new(settings, events)?, Tap::new(settings, events)?);
     Ok((sender, receiver))
 }
 
@@ -389,24 +400,10 @@ fn create_look_ups(
     settings: &DriverSettings,
     counters: &mut DriverCounters,
 ) -> Result<LookUps, StartError> {
-    let rows = settings.name_rows();
-    let rows = rows.map_err(|error| StartError::Settings(vec![error]))?;
+    let rows = settings.name_rows()?;
     let table = rows.map(|rows| NameTable::new(rows, counters));
-    let table = table.transpose();
-    let table = table.map_err(|refusal| StartError::Layout(refusal.text().to_owned()))?;
     let time = stall::NAME_RESOLVER.tracker(counters, settings.name_resolver_threshold);
-    Ok(LookUps::new(table, time))
-}
-
-fn create_gossip(
-    settings: &DriverSettings,
-    counters: &mut DriverCounters,
-) -> Result<Option<Gossip>, StartError> {
-    let gossip = settings.gossip();
-    let gossip = gossip.map_err(|error| StartError::Settings(vec![error]))?;
-    let gossip = gossip.map(|gossip| Gossip::new(gossip, counters));
-    let refused = |refusal: Refusal| StartError::Layout(refusal.text().to_owned());
-    gossip.transpose().map_err(refused)
+    Ok(LookUps::new(table.transpose()?, time))
 }
 
 /// The Aeron version whose formats this driver implements, 1.52.2, packed into an integer (01 §9).
