@@ -28,9 +28,8 @@ const LEAST_MTU_LENGTH: i32 = 64;
 /// ```
 #[derive(Debug, Clone)]
 pub struct ChannelUriBuilder {
-    media: Media,
-    is_spy: bool,
-    params: Vec<(String, String)>,
+    /// The channel so far, whose keys and values are not checked yet.
+    draft: ChannelUri,
 }
 
 impl ChannelUriBuilder {
@@ -38,9 +37,7 @@ impl ChannelUriBuilder {
     #[must_use]
     pub const fn new(media: Media) -> Self {
         Self {
-            media,
-            is_spy: false,
-            params: Vec::new(),
+            draft: ChannelUri::new(media),
         }
     }
 
@@ -48,37 +45,28 @@ impl ChannelUriBuilder {
     #[must_use]
     pub fn from_channel(channel: &ChannelUri) -> Self {
         Self {
-            media: channel.media(),
-            is_spy: channel.is_spy(),
-            params: channel
-                .params()
-                .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                .collect(),
+            draft: channel.clone(),
         }
     }
 
     /// Makes the channel a spy, which reads a network publication of the same driver.
     #[must_use]
     pub const fn spy(mut self) -> Self {
-        self.is_spy = true;
+        self.draft.set_spy(true);
         self
     }
 
     /// Sets a parameter. The key can be one of [`keys`] or any other string.
     #[must_use]
     pub fn set(mut self, key: &str, value: impl Into<String>) -> Self {
-        let value = value.into();
-        match self.params.iter_mut().find(|(known, _)| known == key) {
-            Some((_, kept)) => *kept = value,
-            None => self.params.push((key.to_owned(), value)),
-        }
+        self.draft.replace(key, value.into());
         self
     }
 
     /// Removes a parameter.
     #[must_use]
     pub fn unset(mut self, key: &str) -> Self {
-        self.params.retain(|(known, _)| known != key);
+        self.draft.remove(key);
         self
     }
 
@@ -165,15 +153,15 @@ impl ChannelUriBuilder {
     /// # Errors
     /// Fails if the driver would reject a value, or if a value cannot be represented in a URI.
     pub fn build(&self) -> Result<ChannelUri, UriError> {
-        let mut channel = ChannelUri::new(self.media);
-        channel.set_spy(self.is_spy);
+        let mut channel = ChannelUri::new(self.draft.media());
+        channel.set_spy(self.draft.is_spy());
         let rank = |key: &str| {
             keys::ALL
                 .iter()
                 .position(|known| *known == key)
                 .unwrap_or(usize::MAX)
         };
-        let mut params: Vec<_> = self.params.iter().collect();
+        let mut params: Vec<_> = self.draft.params().collect();
         params.sort_by_key(|(key, _)| rank(key));
         for (key, value) in params {
             channel.put(key, value)?;

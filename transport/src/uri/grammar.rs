@@ -199,10 +199,8 @@ impl ChannelUri {
 
     /// Adds a parsed parameter. A duplicate replaces the earlier value only for `LAST_WINS` keys.
     fn add(&mut self, key: &str, value: &str) {
-        match self.params.iter_mut().find(|(known, _)| known == key) {
-            Some((_, kept)) if LAST_WINS.contains(&key) => value.clone_into(kept),
-            Some(_) => {}
-            None => self.params.push((key.to_owned(), value.to_owned())),
+        if LAST_WINS.contains(&key) || !self.contains(key) {
+            self.replace(key, value.to_owned());
         }
     }
 
@@ -218,11 +216,16 @@ impl ChannelUri {
                 value: value.to_owned(),
             });
         }
+        Ok(self.replace(key, value.to_owned()))
+    }
+
+    /// Like [`Self::put`], without the check of the key and the value.
+    pub(super) fn replace(&mut self, key: &str, value: String) -> Option<String> {
         match self.params.iter_mut().find(|(known, _)| known == key) {
-            Some((_, kept)) => Ok(Some(std::mem::replace(kept, value.to_owned()))),
+            Some((_, kept)) => Some(std::mem::replace(kept, value)),
             None => {
-                self.params.push((key.to_owned(), value.to_owned()));
-                Ok(None)
+                self.params.push((key.to_owned(), value));
+                None
             }
         }
     }
