@@ -311,17 +311,10 @@ impl UdpChannel {
 
     /// Returns whether this channel refers to the endpoint of `existing` by its tag (04 §1.5).
     ///
-    /// `bound` holds that endpoint's current local and remote addresses, if they have changed
-    /// because a wildcard port was bound or a hostname was re-resolved.
-    ///
     /// # Errors
     /// Returns [`UriError::TagMismatch`] if the tags match but the control mode or addresses
     /// differ.
-    pub fn matches_tag(
-        &self,
-        existing: &Self,
-        bound: (Option<SocketAddr>, Option<SocketAddr>),
-    ) -> Result<bool, UriError> {
+    pub fn matches_tag(&self, existing: &Self) -> Result<bool, UriError> {
         let tag = match (self.tag, existing.tag) {
             (Some(tag), Some(other)) if tag == other => tag,
             _ => return Ok(false),
@@ -338,11 +331,8 @@ impl UdpChannel {
         if self.control_mode.is_some() && self.control_mode != existing.control_mode {
             return mismatch("control-mode");
         }
-        let (local, remote) = (
-            bound.0.unwrap_or(existing.local_data),
-            bound.1.unwrap_or(existing.remote_data),
-        );
-        if self.is_wildcard() || (self.remote_data == remote && self.local_data == local) {
+        let addresses = |channel: &Self| (channel.local_data, channel.remote_data);
+        if self.is_wildcard() || addresses(self) == addresses(existing) {
             return Ok(true);
         }
         mismatch("endpoint or control")

@@ -251,46 +251,37 @@ fn the_control_address_of_a_group_is_its_data_address_plus_one() {
 #[test]
 fn a_tag_matches_the_endpoint_that_has_it() {
     let existing = channel("endpoint=127.0.0.1:40123|tags=7|control-mode=manual").unwrap();
-    let none = (None, None);
     assert_eq!(
-        channel("tags=7").unwrap().matches_tag(&existing, none),
+        channel("tags=7").unwrap().matches_tag(&existing),
         Ok(true),
         "a tag alone"
     );
-    assert_eq!(
-        channel("tags=8").unwrap().matches_tag(&existing, none),
-        Ok(false)
-    );
+    assert_eq!(channel("tags=8").unwrap().matches_tag(&existing), Ok(false));
     assert_eq!(
         channel("endpoint=127.0.0.1:40123")
             .unwrap()
-            .matches_tag(&existing, none),
+            .matches_tag(&existing),
         Ok(false)
     );
     assert_eq!(
         channel("tags=7|endpoint=127.0.0.1:40123")
             .unwrap()
-            .matches_tag(&existing, none),
+            .matches_tag(&existing),
         Ok(true)
     );
 
     let mode = channel("tags=7|endpoint=127.0.0.1:40123|control-mode=response").unwrap();
-    let fault = mode.matches_tag(&existing, none).unwrap_err().to_string();
+    let fault = mode.matches_tag(&existing).unwrap_err().to_string();
     assert!(
         fault.starts_with("matching tag 7 has mismatched control-mode: aeron:udp?tags=7"),
         "{fault}"
     );
     let elsewhere = channel("tags=7|endpoint=127.0.0.1:9").unwrap();
-    let fault = elsewhere.matches_tag(&existing, none).unwrap_err();
+    let fault = elsewhere.matches_tag(&existing).unwrap_err();
     assert!(
         fault
             .to_string()
             .contains("has mismatched endpoint or control")
-    );
-    assert_eq!(
-        elsewhere.matches_tag(&existing, (None, Some(address("127.0.0.1:9")))),
-        Ok(true),
-        "as bound"
     );
 }
 

@@ -52,8 +52,7 @@ impl ChannelIndex {
         let alike = self.by_form.range(with(0)..=with(i64::MAX));
         for id in tagged.map(|key| key.1).chain(alike.map(|key| key.1)) {
             if let Some((existing, is_closing)) = endpoint(id)
-                && (channel.matches_tag(existing, (None, None))?
-                    || channel.shares_endpoint_with(existing))
+                && (channel.matches_tag(existing)? || channel.shares_endpoint_with(existing))
             {
                 return if is_closing {
                     Err(closing(what))

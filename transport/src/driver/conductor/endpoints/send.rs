@@ -127,7 +127,7 @@ impl SendEndpoints {
     /// whose tag conflicts with the endpoint does not match.
     pub(crate) fn is_meant_by(&self, id: SendEndpointId, channel: &UdpChannel) -> bool {
         self.channel(id).is_ok_and(|own| {
-            let is_tagged = channel.matches_tag(own, (None, None));
+            let is_tagged = channel.matches_tag(own);
             is_tagged.is_ok_and(|is_tagged| is_tagged || channel.shares_endpoint_with(own))
         })
     }
