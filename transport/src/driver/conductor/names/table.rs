@@ -41,28 +41,21 @@ impl Row {
     /// # Errors
     /// Returns a message if a row is malformed or the number of rows is out of range.
     pub(crate) fn parse_all(text: &str) -> Result<Vec<Self>, String> {
-        let rows = text.split('|').filter(|row| !row.is_empty());
-        let rows = rows.map(|row| {
-            let columns: Vec<_> = row.split(',').collect();
-            let [name, initial, again] = columns[..] else {
-                return Err(row);
+        let mut rows = Vec::new();
+        for row in text.split('|').filter(|row| !row.is_empty()) {
+            let columns: Vec<_> = row.split(',').map(str::to_owned).collect();
+            let is_whole = columns.iter().all(|column| !column.is_empty());
+            let (true, Ok([name, initial, again])) = (is_whole, <[_; 3]>::try_from(columns)) else {
+                return Err(format!(
+                    "row `{row}` is invalid; expected `name,host,other host`, with `|` between rows"
+                ));
             };
-            let is_whole = ![name, initial, again].contains(&"");
-            let [name, initial, again] = [name, initial, again].map(str::to_owned);
-            is_whole
-                .then_some(Self {
-                    name,
-                    initial,
-                    again,
-                })
-                .ok_or(row)
-        });
-        let rows: Result<Vec<_>, _> = rows.collect();
-        let rows = rows.map_err(|row| {
-            format!(
-                "row `{row}` is invalid; expected `name,host,other host`, with `|` between rows"
-            )
-        })?;
+            rows.push(Self {
+                name,
+                initial,
+                again,
+            });
+        }
         match rows.len() {
             1..=ROWS_MAX => Ok(rows),
             count => Err(format!(
