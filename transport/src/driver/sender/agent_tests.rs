@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use crossbeam_channel::{Receiver, Sender as Channel, unbounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
+    clock::Now,
     cycle::{Cycle, CycleIo as _},
     invoker::Invoker,
     io::{
@@ -14,34 +15,33 @@ use taranis_runtime::{
     },
     mem::{Region, Word64},
     scheduler::{Depth, Probe},
-    sim::{Delay, Settings, Simulation},
+    sim::{Delay, Place, Settings, Simulation},
     testing::held::HeldNet,
 };
 
-use super::{Sender, endpoint::Endpoint};
+use super::{
+    Sender,
+    endpoint::Endpoint,
+    stream_tests::{
+        ENDPOINT, PUBLICATION, RECEIVER, SESSION, STREAM, message, one, publication, settings,
+    },
+};
 use crate::{
     driver::{
         delegates::{
-            FlowControlSettings, FromSender, QUEUE_CAPACITY, Queues, Role, SendEndpointId,
-            SendEndpointSeed, SendTarget, SenderCounters, SenderSeed, SenderSettings, ToSender,
+            FromSender, QUEUE_CAPACITY, Queues, SendEndpointSeed, SendTarget, SenderSeed, ToSender,
             queues,
         },
-        encryption::{Binding, Outlet},
+        encryption::Outlet,
         network_counters::SenderSystem,
         silence::IntervalTimer,
         stall::StallTracker,
-        stream_state::stream_state,
     },
-    frame::{ErrorFrame, Frame, GroupTag, Rttm, StatusMessage},
-    log::{
-        Appender, Constants, Kind, LogBuffer,
-        layout::{PAGE_SIZE_MIN, log_length},
-    },
+    frame::{ErrorFrame, Frame, Rttm, StatusMessage},
+    log::Appender,
 };
 
 const MS: u64 = 1_000_000;
-const ENDPOINT: SendEndpointId = SendEndpointId(3);
-const PUBLICATION: i64 = 42;
 /// The delay until a send completes, which is longer than the latency to the peer.
 const COMPLETION: u64 = 5 * MS;
 
@@ -118,26 +118,58 @@ impl Agent for Peer {
 
 fn status_message(receiver_id: i64) -> StatusMessage {
     StatusMessage {
-        flags: 0,
-        session_id: 1,
-        stream_id: 2,
-        consumption_term_id: 0,
-        consumption_term_offset: 0,
-        receiver_window: 16 * 1024,
         receiver_id,
-        group_tag: GroupTag::Absent,
+        ..message(0, 0)
     }
 }
 
 fn error(receiver_id: i64) -> ErrorFrame<'static> {
     ErrorFrame {
-        session_id: 1,
-        stream_id: 2,
+        session_id: SESSION,
+        stream_id: STREAM,
         receiver_id,
         group_tag: Some(5),
         error_code: 13,
         text: b"no",
     }
+}
+
+/// Returns a sender, and the conductor's end of its queues.
+fn sender() -> (Sender, Queues<FromSender, ToSender>) {
+    let (near, far) = queues();
+    let stall = StallTracker::new(Word64::alone(0), Word64::alone(0), i64::MAX);
+    let rounds = IntervalTimer::every(0);
+    (
+        Sender::new(far, SenderSystem::for_test(), stall, rounds),
+        near,
+    )
+}
+
+/// Returns the only thread of a simulated process.
+fn thread(place: &mut Place, agents: Vec<Box<dyn Agent>>) -> Vec<Invoker> {
+    let (backend, rng) = (place.backend(), place.rng());
+    vec![Invoker::new(
+        agents,
+        backend,
+        rng,
+        place.halt(),
+        place.fault_handler(),
+    )]
+}
+
+/// Visits the sender's streams while the send queue has room for only `room` datagrams. Returns
+/// the work count.
+fn send(sender: &mut Sender, held_io: &mut HeldNet, room: usize, mono_ns: i64) -> usize {
+    let socket = sender.endpoints.get(ENDPOINT.0).unwrap().socket;
+    while held_io.net.remaining() > room {
+        held_io.net.send_copy(socket, &[0], None).unwrap();
+    }
+    let now = Now {
+        mono_ns,
+        epoch_ns: 0,
+    };
+    let probe = Probe::new(now, Depth::Quick);
+    sender.send(&mut held_io.net, &mut Wake::default(), probe)
 }
 
 struct Bench {
@@ -151,40 +183,22 @@ struct Bench {
 
 impl Bench {
     fn new() -> Self {
-        let mut settings = Settings::seeded(7);
-        settings.sockets.completion = Delay::between(COMPLETION, COMPLETION);
-        let mut simulation = Simulation::new(settings);
+        let mut world = Settings::seeded(7);
+        world.sockets.completion = Delay::between(COMPLETION, COMPLETION);
+        let mut simulation = Simulation::new(world);
         let at = |host: u8| SocketAddr::from(([10, 0, 0, host], 20_000));
         let hosts = [1, 2].map(|host| {
             let name = format!("host{host}");
             simulation.add_host(&name, &[at(host).ip()])
         });
-        let (near, far) = queues();
+        let (sender, near) = sender();
         let (token, tokens) = unbounded();
         simulation.start("sender", hosts[0], |place| {
-            let words = Region::heap(16);
-            let word = |at| words.word64(at).unwrap();
-            let stall = StallTracker::new(word(0), word(8), i64::MAX);
-            let agents: Vec<Box<dyn Agent>> = vec![
-                Box::new(Sender::new(
-                    far,
-                    SenderSystem::for_test(),
-                    stall,
-                    IntervalTimer::every(0),
-                )),
-                Box::new(Binder {
-                    local: at(1),
-                    token,
-                }),
-            ];
-            let (backend, rng) = (place.backend(), place.rng());
-            vec![Invoker::new(
-                agents,
-                backend,
-                rng,
-                place.halt(),
-                place.fault_handler(),
-            )]
+            let local = at(1);
+            thread(
+                place,
+                vec![Box::new(sender), Box::new(Binder { local, token })],
+            )
         });
         let (to_sender, outgoing) = unbounded();
         let (incoming, at_peer) = unbounded();
@@ -201,15 +215,7 @@ impl Bench {
                 outgoing,
                 incoming,
             };
-            let (backend, rng) = (place.backend(), place.rng());
-            let agents: Vec<Box<dyn Agent>> = vec![Box::new(peer)];
-            vec![Invoker::new(
-                agents,
-                backend,
-                rng,
-                place.halt(),
-                place.fault_handler(),
-            )]
+            thread(place, vec![Box::new(peer)])
         });
         let mut socket = None;
         simulation
@@ -218,8 +224,7 @@ impl Bench {
                 socket.is_some()
             })
             .unwrap();
-        let words = Region::heap(64);
-        let (appender, seed) = publication(&words);
+        let (mut buffer, _, seed) = publication(settings(), 0);
         let endpoint = SendEndpointSeed {
             id: ENDPOINT,
             socket: socket.expect("it is bound"),
@@ -236,8 +241,8 @@ impl Bench {
             queues: near,
             to_sender,
             at_peer,
-            appender,
-            position: words.word64(0).unwrap(),
+            appender: buffer.take_appender().unwrap(),
+            position: seed.counters.position.clone(),
         };
         bench.ask(ToSender::AddEndpoint(Box::new(endpoint)));
         bench.ask(ToSender::AddPublication(Box::new(seed)));
@@ -274,7 +279,7 @@ impl Bench {
     /// Connects a receiver by answering a SETUP with a status message.
     fn join(&mut self) {
         self.get(|frame| matches!(frame, Frame::Setup(_)).then_some(()));
-        self.send_frame(|out| status_message(77).encode(out));
+        self.send_frame(|out| status_message(RECEIVER).encode(out));
     }
 
     fn send_frame<E: std::fmt::Debug>(&self, encode: impl FnOnce(&mut [u8]) -> Result<usize, E>) {
@@ -283,50 +288,6 @@ impl Bench {
         bytes.truncate(length);
         self.to_sender.send(bytes).unwrap();
     }
-}
-
-fn publication(words: &Region) -> (Appender, SenderSeed) {
-    let constants = Constants {
-        kind: Kind::Exclusive,
-        session_id: 1,
-        stream_id: 2,
-        ..Constants::default()
-    };
-    let log = Region::heap(log_length(64 * 1024, PAGE_SIZE_MIN));
-    let mut buffer = LogBuffer::create(log.clone(), constants, 0).unwrap();
-    let word = |at| words.word64(at).unwrap();
-    let seed = SenderSeed {
-        endpoint: ENDPOINT,
-        registration_id: PUBLICATION,
-        session_id: 1,
-        stream_id: 2,
-        log,
-        state: stream_state(0).unwrap().1,
-        counters: SenderCounters {
-            position: word(0),
-            limit: word(8),
-            back_pressure: word(16),
-            naks_received: word(24),
-            receivers: None,
-        },
-        receiver: Binding::default(),
-        settings: SenderSettings {
-            role: Role::Plain,
-            timestamp: None,
-            end_delay_ns: 0,
-            flow_control: FlowControlSettings::default(),
-            initial_window: 128 * 1024,
-            ttl: 0,
-            signal_eos: true,
-            spies_simulate_connection: false,
-            connection_timeout_ns: 5_000_000_000,
-            retransmit_delay_ns: 0,
-            retransmit_linger_ns: 10_000_000,
-            max_resend: 16,
-            retransmit_windows: 16,
-        },
-    };
-    (buffer.take_appender().unwrap(), seed)
 }
 
 /// A log buffer is released only after its last send has completed, and a port only after its
@@ -364,7 +325,7 @@ fn a_removed_publication_is_released_when_nothing_of_it_is_in_flight() {
 #[test]
 fn a_publication_whose_log_buffer_is_corrupted_is_released_when_it_is_removed() {
     let mut bench = Bench::new();
-    let (_, seed) = publication(&Region::heap(64));
+    let (.., seed) = publication(settings(), 0);
     let seed = SenderSeed {
         registration_id: 43,
         session_id: 3,
@@ -396,19 +357,25 @@ fn a_round_trip_measurement_is_answered_only_for_known_streams() {
     bench.join();
     let ask = |stream_id| Rttm {
         flags: Rttm::FLAG_REPLY,
-        session_id: 1,
+        session_id: SESSION,
         stream_id,
         echo_timestamp_ns: 99,
         reception_delta_ns: 0,
-        receiver_id: 77,
+        receiver_id: RECEIVER,
     };
-    bench.send_frame(|out| ask(3).encode(out));
-    bench.send_frame(|out| ask(2).encode(out));
+    bench.send_frame(|out| ask(STREAM + 1).encode(out));
+    bench.send_frame(|out| ask(STREAM).encode(out));
     let answer = bench.get(|frame| match frame {
         Frame::Rttm(answer) => Some(*answer),
         _ => None,
     });
-    assert_eq!(answer, Rttm { flags: 0, ..ask(2) });
+    assert_eq!(
+        answer,
+        Rttm {
+            flags: 0,
+            ..ask(STREAM)
+        }
+    );
 }
 
 /// Only the first error from a live receiver is reported (03 §2.7, §4.10).
@@ -417,15 +384,15 @@ fn an_error_of_a_live_receiver_is_reported_once() {
     let mut bench = Bench::new();
     bench.join();
     bench.events_within(MS);
-    bench.send_frame(|out| error(77).encode(out));
-    bench.send_frame(|out| error(77).encode(out));
+    bench.send_frame(|out| error(RECEIVER).encode(out));
+    bench.send_frame(|out| error(RECEIVER).encode(out));
     let events = bench.events_within(10 * MS);
     let [FromSender::PublicationError(report)] = &events[..] else {
         panic!("{events:?}");
     };
     assert_eq!(
         (report.registration_id, report.receiver_id, report.group_tag),
-        (PUBLICATION, 77, 5)
+        (PUBLICATION, RECEIVER, 5)
     );
     assert_eq!((report.error_code, &*report.message), (13, "no"));
     assert_eq!(report.destination_registration_id, -1);
@@ -454,45 +421,19 @@ fn error_frames_are_ignored_while_the_queue_of_the_conductor_is_full() {
 /// load.
 #[test]
 fn a_duty_cycle_that_fills_the_send_queue_counts_as_work() {
-    let (_near, far) = queues();
-    let words = Region::heap(64);
-    let stall = StallTracker::new(words.word64(40).unwrap(), words.word64(48).unwrap(), 0);
-    let mut sender = Sender::new(
-        far,
-        SenderSystem::for_test(),
-        stall,
-        IntervalTimer::every(0),
-    );
+    let (mut sender, _near) = sender();
     let mut held_io = HeldNet::new();
-    let socket = held_io.socket();
-    let address = SocketAddr::from(([10, 0, 0, 2], 20_000));
-    let target = SendTarget::One {
-        address,
-        connected: true,
-    };
-    let endpoint = Endpoint::new((ENDPOINT, socket), target, false, None, 0);
+    let endpoint = Endpoint::new((ENDPOINT, held_io.socket()), one().0, false, None, 0);
     sender.endpoints.insert(ENDPOINT.0, endpoint);
-    let (mut appender, seed) = publication(&words);
+    let (mut buffer, _, seed) = publication(settings(), 0);
     sender.add_stream(seed, 0);
     let stream = sender.streams.get_mut(PUBLICATION).unwrap();
-    stream.on_status_message(&status_message(77), true, 0);
+    stream.on_status_message(&status_message(RECEIVER), true, 0);
+    let mut appender = buffer.take_appender().unwrap();
     for _ in 0..4 {
         appender.offer(&[5; 1_000], i64::MAX).unwrap();
     }
-    while held_io.net.remaining() > 1 {
-        held_io.net.send_copy(socket, &[0], None).unwrap();
-    }
-    let now = taranis_runtime::clock::Now {
-        mono_ns: 0,
-        epoch_ns: 0,
-    };
-    assert!(
-        sender.send(
-            &mut held_io.net,
-            &mut Wake::default(),
-            Probe::new(now, Depth::Quick)
-        ) > 0
-    );
+    assert!(send(&mut sender, &mut held_io, 1, 0) > 0);
     assert_eq!(held_io.net.remaining(), 0);
 }
 
@@ -500,15 +441,7 @@ fn a_duty_cycle_that_fills_the_send_queue_counts_as_work() {
 /// queue has room for four datagrams.
 fn setups_sent(streams: i32, destinations: u16, step_ns: i64) -> Vec<i32> {
     const ROOM: usize = 4;
-    let (_near, far) = queues();
-    let words = Region::heap(64);
-    let stall = StallTracker::new(words.word64(40).unwrap(), words.word64(48).unwrap(), 0);
-    let mut sender = Sender::new(
-        far,
-        SenderSystem::for_test(),
-        stall,
-        IntervalTimer::every(0),
-    );
+    let (mut sender, _near) = sender();
     let mut held_io = HeldNet::new();
     let socket = held_io.socket();
     let mut endpoint = Endpoint::new((ENDPOINT, socket), SendTarget::Manual, false, None, 0);
@@ -518,25 +451,14 @@ fn setups_sent(streams: i32, destinations: u16, step_ns: i64) -> Vec<i32> {
     }
     sender.endpoints.insert(ENDPOINT.0, endpoint);
     for session_id in 0..streams {
-        let (_, mut seed) = publication(&words);
+        let (.., mut seed) = publication(settings(), 0);
         (seed.registration_id, seed.session_id) = (session_id.into(), session_id);
         sender.add_stream(seed, 0);
     }
     let mut served = Vec::new();
     for cycle in 1..=3 {
-        while held_io.net.remaining() > ROOM {
-            held_io.net.send_copy(socket, &[0], None).unwrap();
-        }
         // Each stream has a SETUP due in each duty cycle.
-        let now = taranis_runtime::clock::Now {
-            mono_ns: cycle * step_ns,
-            epoch_ns: 0,
-        };
-        sender.send(
-            &mut held_io.net,
-            &mut Wake::default(),
-            Probe::new(now, Depth::Quick),
-        );
+        send(&mut sender, &mut held_io, ROOM, cycle * step_ns);
         for send in held_io.take_sends() {
             if let Ok(Frame::Setup(setup)) = Frame::decode(&send.bytes) {
                 served.push(setup.session_id);

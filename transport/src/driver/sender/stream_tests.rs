@@ -33,11 +33,13 @@ use crate::{
 
 const TERM: i32 = 64 * 1024;
 const INITIAL_TERM: i32 = 7;
-const SESSION: i32 = -5;
-const STREAM: i32 = 1001;
+pub(super) const SESSION: i32 = -5;
+pub(super) const STREAM: i32 = 1001;
 const MS: i64 = 1_000_000;
 const WINDOW: i32 = 16 * 1024;
-const RECEIVER: i64 = 77;
+pub(super) const RECEIVER: i64 = 77;
+pub(super) const ENDPOINT: SendEndpointId = SendEndpointId(1);
+pub(super) const PUBLICATION: i64 = 42;
 
 /// A publication, the sender's state for it, and the sends that it has queued.
 struct Fixture {
@@ -53,7 +55,7 @@ struct Fixture {
     limit: Word64,
 }
 
-fn settings() -> SenderSettings {
+pub(super) fn settings() -> SenderSettings {
     SenderSettings {
         role: Role::Plain,
         timestamp: None,
@@ -71,13 +73,49 @@ fn settings() -> SenderSettings {
     }
 }
 
-fn one() -> (SendTarget, bool) {
+pub(super) fn one() -> (SendTarget, bool) {
     let address = SocketAddr::from(([10, 0, 0, 2], 20_000));
     let target = SendTarget::One {
         address,
         connected: true,
     };
     (target, false)
+}
+
+/// Returns a publication that starts at position `start`: its log buffer, the conductor's handle to
+/// it, and the data from which the sender creates its own state.
+pub(super) fn publication(
+    settings: SenderSettings,
+    start: i64,
+) -> (LogBuffer, ConductorState, SenderSeed) {
+    let constants = Constants {
+        kind: Kind::Exclusive,
+        session_id: SESSION,
+        stream_id: STREAM,
+        initial_term_id: INITIAL_TERM,
+        ..Constants::default()
+    };
+    let log = Region::heap(log_length(TERM, PAGE_SIZE_MIN));
+    let buffer = LogBuffer::create(log.clone(), constants, start).unwrap();
+    let (conductor, state) = stream_state(start).unwrap();
+    let seed = SenderSeed {
+        endpoint: ENDPOINT,
+        registration_id: PUBLICATION,
+        session_id: SESSION,
+        stream_id: STREAM,
+        log,
+        state,
+        counters: SenderCounters {
+            position: Word64::alone(0),
+            limit: Word64::alone(0),
+            back_pressure: Word64::alone(0),
+            naks_received: Word64::alone(0),
+            receivers: None,
+        },
+        settings,
+        receiver: Binding::default(),
+    };
+    (buffer, conductor, seed)
 }
 
 impl Fixture {
@@ -94,37 +132,10 @@ impl Fixture {
     }
 
     fn with((target, group): (SendTarget, bool), settings: SenderSettings, start: i64) -> Self {
-        let constants = Constants {
-            kind: Kind::Exclusive,
-            session_id: SESSION,
-            stream_id: STREAM,
-            initial_term_id: INITIAL_TERM,
-            ..Constants::default()
-        };
-        let log = Region::heap(log_length(TERM, PAGE_SIZE_MIN));
-        let mut buffer = LogBuffer::create(log.clone(), constants, start).unwrap();
-        let words = Region::heap(64);
-        let word = |at| words.word64(at).unwrap();
-        let (conductor, state) = stream_state(start).unwrap();
-        let seed = SenderSeed {
-            endpoint: SendEndpointId(1),
-            registration_id: 42,
-            session_id: SESSION,
-            stream_id: STREAM,
-            log,
-            state,
-            counters: SenderCounters {
-                position: word(0),
-                limit: word(8),
-                back_pressure: word(16),
-                naks_received: word(24),
-                receivers: None,
-            },
-            settings,
-            receiver: Binding::default(),
-        };
+        let (mut buffer, conductor, seed) = publication(settings, start);
+        let (position, limit) = (seed.counters.position.clone(), seed.counters.limit.clone());
         let mut held_io = HeldNet::new();
-        let ids = (SendEndpointId(1), held_io.socket());
+        let ids = (ENDPOINT, held_io.socket());
         Self {
             endpoint: Endpoint::new(ids, target, group, None, 0),
             stream: Stream::new(seed, group, 0).unwrap(),
@@ -134,8 +145,8 @@ impl Fixture {
             appender: buffer.take_appender().unwrap(),
             conductor,
             status: buffer.status_writer(),
-            position: word(0),
-            limit: word(8),
+            position,
+            limit,
         }
     }
 
@@ -202,7 +213,7 @@ impl Fixture {
     }
 }
 
-fn message(flags: u8, position: i64) -> StatusMessage {
+pub(super) fn message(flags: u8, position: i64) -> StatusMessage {
     StatusMessage {
         flags,
         session_id: SESSION,
@@ -555,13 +566,7 @@ fn a_refused_multicast_send_is_repeated() {
     let (target, _) = one();
     let endpoint = |target, group| {
         let mut held_io = HeldNet::new();
-        Endpoint::new(
-            (SendEndpointId(1), held_io.socket()),
-            target,
-            group,
-            None,
-            0,
-        )
+        Endpoint::new((ENDPOINT, held_io.socket()), target, group, None, 0)
     };
     assert!(endpoint(target.clone(), true).has_one_target());
     assert!(!endpoint(target, true).is_unicast());
