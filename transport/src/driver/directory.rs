@@ -310,6 +310,13 @@ mod tests {
         Takeover::new(directory, &settings, NOW)
     }
 
+    /// Polls a takeover `after_ns` after its start.
+    fn poll(takeover: &Takeover, after_ns: i64) -> Result<Option<Prepared>, DirectoryError> {
+        let mono_ns = NOW.mono_ns + after_ns;
+        let now = Now { mono_ns, ..NOW };
+        takeover.poll(&RegionMapper::of_files(), &mut OsDisk, now)
+    }
+
     /// A driver is active if and only if its heartbeat is no older than the timeout, even with
     /// `dir_delete_on_start` (02 §1.5).
     #[test]
@@ -318,10 +325,7 @@ mod tests {
         let dir = fresh.join("driver");
         let cnc = left_behind(&dir, NOW.epoch_ms() - 10_000);
         for deletes in [false, true] {
-            let error = takeover(&dir, deletes)
-                .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
-                .unwrap_err()
-                .to_string();
+            let error = poll(&takeover(&dir, deletes), 0).unwrap_err().to_string();
             assert!(error.starts_with(dir.to_str().unwrap()), "{error}");
             assert!(
                 error.contains("pid 77") && error.contains("10000 ms old"),
@@ -330,10 +334,7 @@ mod tests {
             assert!(dir.join(CNC_FILE).exists() && dir.join("images/7.logbuffer").exists());
         }
         cnc.heartbeat(NOW.epoch_ms() - 10_001);
-        takeover(&dir, false)
-            .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
-            .unwrap()
-            .unwrap();
+        poll(&takeover(&dir, false), 0).unwrap().unwrap();
         assert!(!dir.join(CNC_FILE).exists() && !dir.join("images/7.logbuffer").exists());
         assert!(dir.join("images").is_dir() && dir.join("publications").is_dir());
         assert!(dir.join("notes.txt").exists());
@@ -355,11 +356,7 @@ mod tests {
                     start_ms: 2,
                 };
                 let previous = [later, Owner { pid, start_ms }].into_iter().collect();
-                let polled = takeover(&dir, deletes).locked(previous).poll(
-                    &RegionMapper::of_files(),
-                    &mut OsDisk,
-                    NOW,
-                );
+                let polled = poll(&takeover(&dir, deletes).locked(previous), 0);
                 assert_eq!(polled.is_ok(), is_taken, "pid {pid} since {start_ms}");
             }
         }
@@ -370,16 +367,10 @@ mod tests {
     fn a_missing_or_short_cnc_file_means_that_no_driver_runs() {
         let fresh = FreshDir::in_shm("takeover-none");
         let dir = fresh.join("a/driver");
-        takeover(&dir, false)
-            .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
-            .unwrap()
-            .unwrap();
+        poll(&takeover(&dir, false), 0).unwrap().unwrap();
         for bytes in [0, 64] {
             fs::write(dir.join(CNC_FILE), vec![1; bytes]).unwrap();
-            takeover(&dir, false)
-                .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
-                .unwrap()
-                .unwrap();
+            poll(&takeover(&dir, false), 0).unwrap().unwrap();
             assert!(!dir.join(CNC_FILE).exists());
         }
     }
@@ -391,33 +382,10 @@ mod tests {
         let dir = fresh.join("driver");
         let _cnc = left_behind(&dir, 0);
         let takeover = takeover(&dir, true);
-        let after = |ns| Now {
-            mono_ns: NOW.mono_ns + ns,
-            ..NOW
-        };
-        assert_eq!(
-            takeover
-                .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
-                .unwrap(),
-            None
-        );
-        assert_eq!(
-            takeover
-                .poll(&RegionMapper::of_files(), &mut OsDisk, after(9_999_999_999))
-                .unwrap(),
-            None
-        );
+        assert_eq!(poll(&takeover, 0).unwrap(), None);
+        assert_eq!(poll(&takeover, 9_999_999_999).unwrap(), None);
         assert!(dir.join(CNC_FILE).exists());
-        assert!(
-            takeover
-                .poll(
-                    &RegionMapper::of_files(),
-                    &mut OsDisk,
-                    after(10_000_000_000)
-                )
-                .unwrap()
-                .is_some()
-        );
+        assert!(poll(&takeover, 10_000_000_000).unwrap().is_some());
     }
 
     /// A dead driver's errors are saved next to its directory, unless `dir_delete_on_start` is set
@@ -430,10 +398,7 @@ mod tests {
             let cnc = left_behind(&dir, -1);
             let mut log = DistinctErrorLog::new(cnc.cnc().error_log().clone()).unwrap();
             log.record(NOW.epoch_ms(), 1, "out of luck").unwrap();
-            let prepared = takeover(&dir, deletes)
-                .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
-                .unwrap()
-                .unwrap();
+            let prepared = poll(&takeover(&dir, deletes), 0).unwrap().unwrap();
             let Some(path) = prepared.saved_errors else {
                 assert!(deletes);
                 continue;
@@ -467,9 +432,7 @@ mod tests {
         let cnc = left_behind(&dir, -1);
         let mut log = DistinctErrorLog::new(cnc.cnc().error_log().clone()).unwrap();
         log.record(NOW.epoch_ms(), 1, "out of luck").unwrap();
-        let prepared = refusing(PWRITE64, EINVAL, || {
-            takeover(&dir, false).poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
-        });
+        let prepared = refusing(PWRITE64, EINVAL, || poll(&takeover(&dir, false), 0));
         assert_eq!(prepared.unwrap().unwrap().saved_errors, None);
         assert_eq!(fs::read_dir(fresh.path()).unwrap().count(), 1);
     }
@@ -482,16 +445,9 @@ mod tests {
         let mut bytes = vec![0; 4096];
         bytes[..4].copy_from_slice(&SemanticVersion::new(9, 0, 0).to_wire().to_le_bytes());
         fs::write(dir.join(CNC_FILE), bytes).unwrap();
-        let error = takeover(&dir, false)
-            .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
-            .unwrap_err();
+        let error = poll(&takeover(&dir, false), 0).unwrap_err();
         assert!(matches!(error, DirectoryError::Foreign(_)), "{error}");
-        assert!(
-            takeover(&dir, true)
-                .poll(&RegionMapper::of_files(), &mut OsDisk, NOW)
-                .unwrap()
-                .is_some()
-        );
+        assert!(poll(&takeover(&dir, true), 0).unwrap().is_some());
     }
 
     #[test]
