@@ -21,33 +21,10 @@ use super::{
     recording::{Recording, Stop},
     seal::Seal,
 };
-use crate::{codecs::RecordingState, segment::Geometry};
+use crate::codecs::RecordingState;
 
 /// The granularity in bytes with which disk space is reserved for the catalog file.
 const ROOM: u64 = 64 << 10;
-
-/// The properties of a new recording.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewRecording {
-    /// The start time in epoch milliseconds.
-    pub start_timestamp_ms: i64,
-    /// The position of the first byte.
-    pub start_position: i64,
-    /// The term and segment file dimensions.
-    pub geometry: Geometry,
-    /// The MTU of the stream.
-    pub mtu_length: i32,
-    /// The session id of the publication.
-    pub session_id: i32,
-    /// The stream id of the publication.
-    pub stream_id: i32,
-    /// The channel, reduced to the parameters that identify it.
-    pub stripped_channel: String,
-    /// The channel as given in the request.
-    pub original_channel: String,
-    /// The source identity of the image, such as the publisher's address.
-    pub source_identity: String,
-}
 
 /// The request and the publication that extend a recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,15 +35,6 @@ pub struct Extension {
     pub correlation_id: i64,
     /// The session id of the publication that continues the recording.
     pub session_id: i32,
-}
-
-/// A complete descriptor, except for the recording id, control session id and correlation id.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Replacement {
-    /// The new properties of the recording.
-    pub content: NewRecording,
-    /// The stop position and time, or `None` for an active recording.
-    pub stop: Option<Stop>,
 }
 
 /// The reason why a catalog edit was rejected. The catalog is unchanged.
@@ -114,9 +82,8 @@ impl Catalog {
     ///
     /// # Errors
     /// [`RefusedEdit`] if the file cannot grow enough.
-    pub fn room_to_add(&self, new: &NewRecording) -> Result<Room, RefusedEdit> {
-        let recording = new.clone().recording(self.next_recording_id, None);
-        let length = self.frame_length_of(&recording) as u64;
+    pub fn room_to_add(&self, new: &Recording) -> Result<Room, RefusedEdit> {
+        let length = self.frame_length_of(new) as u64;
         let capacity = self.capacity_with(length)?;
         if capacity > self.capacity {
             return Ok(Room::Here { end: capacity });
@@ -131,8 +98,15 @@ impl Catalog {
     ///
     /// # Errors
     /// [`RefusedEdit`] for an unknown recording, or if the file cannot grow enough.
-    pub(crate) fn room_to_replace(&self, id: i64, by: &NewRecording) -> Result<Room, RefusedEdit> {
-        self.room_to_exchange(&by.clone().recording(id, None))
+    pub(crate) fn room_to_replace(&self, id: i64, by: &Recording) -> Result<Room, RefusedEdit> {
+        let there = self.entries.get(&id).ok_or(RefusedEdit::Unknown(id))?;
+        let needed = self.frame_length_of(by);
+        match needed.saturating_sub(there.frame_length) as u64 {
+            0 => Ok(Room::Here { end: self.end }),
+            more => Ok(Room::NewFile {
+                length: self.capacity_with(more)?,
+            }),
+        }
     }
 
     /// Returns the disk space that must be reserved before calling [`Self::channel_updated`].
@@ -145,19 +119,7 @@ impl Catalog {
         original: &str,
         stripped: &str,
     ) -> Result<Room, RefusedEdit> {
-        self.room_to_exchange(&self.with_channel(id, original, stripped)?)
-    }
-
-    fn room_to_exchange(&self, recording: &Recording) -> Result<Room, RefusedEdit> {
-        let id = recording.id;
-        let there = self.entries.get(&id).ok_or(RefusedEdit::Unknown(id))?;
-        let needed = self.frame_length_of(recording);
-        match needed.saturating_sub(there.frame_length) as u64 {
-            0 => Ok(Room::Here { end: self.end }),
-            more => Ok(Room::NewFile {
-                length: self.capacity_with(more)?,
-            }),
-        }
+        self.room_to_replace(id, &self.with_channel(id, original, stripped)?)
     }
 
     fn with_channel(
@@ -174,25 +136,14 @@ impl Catalog {
         })
     }
 
-    /// Adds an active recording, and returns its id and the writes to the file.
+    /// Adds a recording under the next id, and returns that id and the writes to the file. A
+    /// replication's destination is added as an empty, stopped recording.
     ///
     /// # Errors
     /// [`RefusedEdit`] if the file cannot grow enough.
-    pub fn added(&mut self, new: NewRecording) -> Result<(i64, Changes), RefusedEdit> {
-        self.added_with(Replacement {
-            content: new,
-            stop: None,
-        })
-    }
-
-    /// Adds a recording that may already be stopped. A replication uses this, because its
-    /// destination starts as an empty, stopped recording.
-    ///
-    /// # Errors
-    /// [`RefusedEdit`] if the file cannot grow enough.
-    pub fn added_with(&mut self, new: Replacement) -> Result<(i64, Changes), RefusedEdit> {
+    pub fn added(&mut self, new: Recording) -> Result<(i64, Changes), RefusedEdit> {
         let id = self.next_recording_id;
-        let recording = new.content.recording(id, new.stop).with_owner_hash();
+        let recording = Recording { id, ..new }.with_owner_hash();
         let frame_length = self.frame_length_of(&recording);
         let mut changes = Changes::default();
         self.grow(frame_length as u64, &mut changes)?;
@@ -328,19 +279,20 @@ impl Catalog {
         self.marked(id, RecordingState::Valid)
     }
 
-    /// Replaces a descriptor. If the new one needs a longer entry, all later entries move and the
-    /// whole file is rewritten.
+    /// Replaces a descriptor, except for its three ids. If the new one needs a longer entry, all
+    /// later entries move and the whole file is rewritten.
     ///
     /// # Errors
     /// [`RefusedEdit`] for an unknown recording, or if the file cannot grow enough.
-    pub fn replaced(&mut self, id: i64, by: Replacement) -> Result<Changes, RefusedEdit> {
+    pub fn replaced(&mut self, id: i64, by: Recording) -> Result<Changes, RefusedEdit> {
         let old = self.get(id).ok_or(RefusedEdit::Unknown(id))?;
         let recording = Recording {
+            id,
             control_session_id: old.control_session_id,
             correlation_id: old.correlation_id,
-            ..by.content.recording(id, by.stop)
+            ..by
         };
-        self.room_to_exchange(&recording)?;
+        self.room_to_replace(id, &recording)?;
         if let Some(slot) = self.entries.get_mut(&id) {
             slot.seal.on_replacement();
         }
@@ -539,49 +491,4 @@ pub(super) fn recording_of(frame: &[u8]) -> Result<Recording, String> {
     };
     let descriptor = raw.descriptor().map_err(|problem| problem.to_string())?;
     Recording::of(&descriptor)
-}
-
-impl Replacement {
-    /// Returns an empty copy of another archive's recording. Its stop position and time equal the
-    /// source's start position and time (07 §8.2).
-    pub fn empty_copy(source: Recording) -> Self {
-        let stop = Stop {
-            position: source.start_position,
-            timestamp_ms: source.start_timestamp_ms,
-        };
-        Self {
-            content: NewRecording {
-                start_timestamp_ms: source.start_timestamp_ms,
-                start_position: source.start_position,
-                geometry: source.geometry,
-                mtu_length: source.mtu_length,
-                session_id: source.session_id,
-                stream_id: source.stream_id,
-                stripped_channel: source.stripped_channel,
-                original_channel: source.original_channel,
-                source_identity: source.source_identity,
-            },
-            stop: Some(stop),
-        }
-    }
-}
-
-impl NewRecording {
-    fn recording(self, id: i64, stop: Option<Stop>) -> Recording {
-        Recording {
-            id,
-            control_session_id: 0,
-            correlation_id: 0,
-            start_timestamp_ms: self.start_timestamp_ms,
-            start_position: self.start_position,
-            stop,
-            geometry: self.geometry,
-            mtu_length: self.mtu_length,
-            session_id: self.session_id,
-            stream_id: self.stream_id,
-            stripped_channel: self.stripped_channel,
-            original_channel: self.original_channel,
-            source_identity: self.source_identity,
-        }
-    }
 }

@@ -51,7 +51,7 @@ pub(crate) mod upkeep;
 pub mod walk;
 
 pub(crate) use compaction::Compaction;
-pub use edit::{Extension, NewRecording, RefusedEdit, Replacement};
+pub use edit::{Extension, RefusedEdit};
 pub use file::{CatalogFile, Changes, Mark, Room};
 pub use index::Catalog;
 pub use recording::{Recording, Stop};

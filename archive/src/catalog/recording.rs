@@ -137,6 +137,22 @@ impl Recording {
         }
     }
 
+    /// Returns an empty copy of another archive's recording. Its stop position and time equal the
+    /// source's start position and time (07 §8.2).
+    #[must_use]
+    pub fn empty_copy(self) -> Self {
+        let stop = Stop {
+            position: self.start_position,
+            timestamp_ms: self.start_timestamp_ms,
+        };
+        Self {
+            control_session_id: 0,
+            correlation_id: 0,
+            stop: Some(stop),
+            ..self
+        }
+    }
+
     /// Returns whether the recording has this stream id and its original channel contains
     /// `fragment` (07 §6). An empty fragment matches every channel. The mark of a snapshot's owner is
     /// compared with its stored hash instead, because the channel may be damaged (07 §9.1).

@@ -19,7 +19,7 @@ use super::{
     store::{CatalogStore, Edit},
 };
 use crate::{
-    catalog::{Catalog, Recording, Replacement, Room},
+    catalog::{Catalog, Recording, Room},
     client::{ArchiveContext, Connect, Signal},
     codecs::{
         RecordingSignal, SourceLocation,
@@ -179,11 +179,10 @@ impl Replications {
         let Some(at) = self.index_of(id) else {
             return Ok(None);
         };
-        let copy = Replacement::empty_copy(source.clone()).content;
         Ok(Some(
             match self.replications[at].session.order.dst_recording_id {
-                None => catalog.room_to_add(&copy)?,
-                Some(dst) => catalog.room_to_replace(dst, &copy)?,
+                None => catalog.room_to_add(source)?,
+                Some(dst) => catalog.room_to_replace(dst, source)?,
             },
         ))
     }
@@ -301,8 +300,7 @@ impl Replication {
         };
         let known = match order.dst_recording_id {
             None => {
-                let empty = Replacement::empty_copy(source);
-                let (id, known) = store.add(|catalog| catalog.added_with(empty))?;
+                let (id, known) = store.add(source.empty_copy())?;
                 copying.dst_recording_id = id;
                 known
             }
@@ -311,7 +309,7 @@ impl Replication {
                 let destination = store.recording(id)?;
                 let stop = stop_of_destination(destination, recordings)?;
                 if stop == destination.start_position {
-                    store.edit(|catalog| catalog.replaced(id, Replacement::empty_copy(source)))?
+                    store.edit(|catalog| catalog.replaced(id, source.empty_copy()))?
                 } else {
                     let (copy, directory) = ((destination, stop), &services.context.dir);
                     self.overlap_read = OverlapRead::new(order, &source, copy, directory);

@@ -91,12 +91,9 @@ impl CatalogStore {
         Ok(self.mark())
     }
 
-    /// Like [`Self::edit`], for an edit that adds a recording. It also returns the recording's id.
-    pub(super) fn add(
-        &mut self,
-        add: impl FnOnce(&mut Catalog) -> Result<(i64, Changes), RefusedEdit>,
-    ) -> Result<(i64, Mark), Refusal> {
-        let (id, changes) = add(&mut self.catalog)?;
+    /// Adds a recording, and returns its id and the mark at which the file has it.
+    pub(super) fn add(&mut self, new: Recording) -> Result<(i64, Mark), Refusal> {
+        let (id, changes) = self.catalog.added(new)?;
         Ok((id, self.file.stage(changes)))
     }
 

@@ -2,7 +2,7 @@
 
 use taranis_archive::{
     catalog::{
-        Catalog, Changes, Extension, NewRecording, RefusedEdit, Replacement, Stop,
+        Catalog, Changes, Extension, Recording, RefusedEdit, Stop,
         layout::{self, BadCatalog},
     },
     checksum::Checksum,
@@ -25,7 +25,7 @@ impl CatalogAndFile {
         Self { catalog, file }
     }
 
-    pub(crate) fn add(&mut self, new: NewRecording) -> i64 {
+    pub(crate) fn add(&mut self, new: Recording) -> i64 {
         let (id, changes) = self.catalog.added(new).unwrap();
         self.write(&changes);
         id
@@ -46,8 +46,8 @@ impl CatalogAndFile {
     }
 }
 
-fn named(channel: &str, session_id: i32) -> NewRecording {
-    NewRecording {
+fn named(channel: &str, session_id: i32) -> Recording {
+    Recording {
         original_channel: channel.to_owned(),
         stripped_channel: channel.to_owned(),
         ..new_recording(0, 65_536, session_id)
@@ -140,9 +140,9 @@ fn a_longer_replacement_moves_all_entries_behind_it() {
         let long = format!("aeron:ipc?alias={}", "x".repeat(300));
         twin.edit(|catalog| catalog.channel_updated(1, &long, "aeron:ipc"));
         assert_eq!(twin.catalog.get(1).unwrap().original_channel, long);
-        let by = Replacement {
-            content: named("short", 9),
+        let by = Recording {
             stop: Some(STOP),
+            ..named("short", 9)
         };
         twin.edit(|catalog| catalog.replaced(1, by));
         assert_eq!(twin.catalog.get(1).unwrap().session_id, 9);
@@ -214,8 +214,7 @@ fn lists_and_lookups_go_by_id() {
     assert_eq!(seen, (0..300).collect::<Vec<_>>());
     let left: Vec<i64> = twin.catalog.from(0).map(|it| it.id).collect();
     assert!(left.iter().all(|id| id % 7 != 0) && left.len() == 257);
-    let of_host =
-        |recording: &&taranis_archive::catalog::Recording| recording.is_of(1001, b"host:4001");
+    let of_host = |recording: &&Recording| recording.is_of(1001, b"host:4001");
     assert!(
         twin.catalog
             .from(0)

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use taranis_archive::{
     catalog::{
-        self, Catalog, CatalogFile, Changes, Replacement, Room, Stop,
+        self, Catalog, CatalogFile, Changes, Room, Stop,
         layout::{FILE_NAME, HEADER_LENGTH},
     },
     checksum::Checksum,
@@ -139,7 +139,7 @@ fn a_deliberate_edit_changes_the_owner_of_a_snapshot() {
         drop(catalog.channel_updated(0, channel, "aeron:ipc").unwrap());
         assert_eq!(found(&catalog), expected);
     }
-    let copy = Replacement::empty_copy(first.clone());
+    let copy = first.clone().empty_copy();
     drop(catalog.replaced(0, copy).unwrap());
     assert_eq!(found(&catalog), [true, false]);
 }

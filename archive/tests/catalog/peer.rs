@@ -5,7 +5,7 @@ use std::{fs, path::Path, time::Duration};
 
 use taranis_archive::{
     catalog::{
-        self, Extension, NewRecording, Stop,
+        self, Extension, Recording, Stop,
         layout::FILE_NAME,
         recover::run_tag,
         repair::{Rules, repair},
@@ -68,9 +68,9 @@ fn class(checksum: Option<Checksum>) -> &'static str {
 }
 
 /// Returns the recording that `Catalogs.java` writes for this session id.
-fn sample(session: i32) -> NewRecording {
+fn sample(session: i32) -> Recording {
     let channel = "s".repeat(50 * session as usize);
-    NewRecording {
+    Recording {
         original_channel: format!("aeron:ipc?alias={channel}"),
         ..new_recording(4096 * i64::from(session), 65_536, session)
     }

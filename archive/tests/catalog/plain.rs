@@ -4,7 +4,7 @@
 use std::{path::Path, sync::mpsc};
 
 use taranis_archive::{
-    catalog::{self, Catalog, CatalogFile, Changes, NewRecording, Stop, layout::FILE_NAME, setup},
+    catalog::{self, Catalog, CatalogFile, Changes, Stop, layout::FILE_NAME, setup},
     checksum::Checksum,
     context::WriteMode,
     recorder::{Piece, Writer, WriterSettings},
@@ -27,7 +27,7 @@ use super::stream::{ExpectedContent, Stream, new_recording};
 /// The messages to record and the settings to record them with.
 #[derive(Clone)]
 pub(crate) struct Plan {
-    pub(crate) new: NewRecording,
+    pub(crate) new: catalog::Recording,
     pub(crate) settings: WriterSettings,
     pub(crate) messages: Vec<Vec<u8>>,
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use taranis_archive::{
-    catalog::{Catalog, NewRecording, Recording},
+    catalog::{Catalog, Recording},
     context::WriteMode,
     recorder::{Piece, Writer, WriterSettings},
     segment::Geometry,
@@ -136,11 +136,15 @@ pub(crate) fn recording(start: i64, segment_length: i32, session_id: i32) -> Rec
     catalog.get(id).unwrap().clone()
 }
 
-pub(crate) fn new_recording(start: i64, segment_length: i32, session_id: i32) -> NewRecording {
+pub(crate) fn new_recording(start: i64, segment_length: i32, session_id: i32) -> Recording {
     let shape = Shape::new(TERM_LENGTH, INITIAL_TERM_ID).unwrap();
-    NewRecording {
+    Recording {
+        id: 0,
+        control_session_id: 0,
+        correlation_id: 0,
         start_timestamp_ms: 1_700_000_000_000,
         start_position: start,
+        stop: None,
         geometry: Geometry::new(shape, segment_length).unwrap(),
         mtu_length: 1408,
         session_id,

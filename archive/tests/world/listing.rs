@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use taranis_archive::{
-    catalog::{Catalog, NewRecording, layout::FILE_NAME},
+    catalog::{Catalog, Recording, layout::FILE_NAME},
     segment::Geometry,
 };
 use taranis_transport::log::Shape;
@@ -16,9 +16,13 @@ fn catalog() -> Vec<u8> {
     let mut catalog = Catalog::new(1 << 20, None);
     let shape = Shape::new(65_536, 0).unwrap();
     for _ in 0..RECORDINGS {
-        let new = NewRecording {
+        let new = Recording {
+            id: 0,
+            control_session_id: 0,
+            correlation_id: 0,
             start_timestamp_ms: 0,
             start_position: 0,
+            stop: None,
             geometry: Geometry::new(shape, 65_536).unwrap(),
             mtu_length: 1408,
             session_id: 1,

@@ -3,7 +3,7 @@
 use std::{fs, process::Command};
 
 use taranis_archive::{
-    catalog::{Catalog, NewRecording, Stop},
+    catalog::{Catalog, Recording, Stop},
     client::{Archive, ArchiveContext, Incoming, Replay},
     codecs::SourceLocation,
     segment::Geometry,
@@ -346,9 +346,13 @@ fn its_commands_print_no_control_characters_from_a_clients_channel() {
     let channel = "aeron:ipc?alias=\x1b[2J\x7f\nforged";
     let shape = Shape::new(65_536, 0).unwrap();
     let mut catalog = Catalog::new(4096, None);
-    let added = catalog.added(NewRecording {
+    let added = catalog.added(Recording {
+        id: 0,
+        control_session_id: 0,
+        correlation_id: 0,
         start_timestamp_ms: 0,
         start_position: 0,
+        stop: None,
         geometry: Geometry::new(shape, 65_536).unwrap(),
         mtu_length: 1408,
         session_id: 1,
@@ -394,9 +398,13 @@ fn the_log_thread_runs_on_the_core_for_blocking_ops() {
 fn write_short_recordings(disk: &FreshDir, count: i64) {
     let (shape, mut catalog) = (Shape::new(65_536, 0).unwrap(), Catalog::new(32 << 20, None));
     for id in 0..count {
-        let added = catalog.added(NewRecording {
+        let added = catalog.added(Recording {
+            id: 0,
+            control_session_id: 0,
+            correlation_id: 0,
             start_timestamp_ms: 0,
             start_position: 0,
+            stop: None,
             geometry: Geometry::new(shape, 1 << 20).unwrap(),
             mtu_length: 1408,
             session_id: 0,

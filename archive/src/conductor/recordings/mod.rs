@@ -22,7 +22,7 @@ use super::{
     store::Edit,
 };
 use crate::{
-    catalog::{Extension, Mark, NewRecording, Recording, Room},
+    catalog::{Extension, Mark, Recording, Room},
     codecs::RecordingSignal,
     control::ClientRequest,
     error::ErrorCode,
@@ -292,8 +292,7 @@ impl Recordings {
         let Some(order) = self.subscriptions.open_order(subscription_id) else {
             return;
         };
-        let added = new_recording(order, &image, services)
-            .and_then(|new| services.store.add(|catalog| catalog.added(new)));
+        let added = new_recording(order, &image, services).and_then(|new| services.store.add(new));
         self.begin(subscription_id, image, added, Run::New, services);
     }
 
@@ -446,14 +445,18 @@ fn new_recording(
     order: &RecordingOrder,
     image: &Image,
     services: &Services,
-) -> Result<NewRecording, Refusal> {
+) -> Result<Recording, Refusal> {
     let info = image.info();
     let configured = i32::try_from(services.context.segment_file_length.0).unwrap_or(i32::MAX);
     let geometry =
         Geometry::of_new_recording(*info.shape(), configured).map_err(Refusal::generic)?;
-    Ok(NewRecording {
+    Ok(Recording {
+        id: services.store.catalog().next_recording_id(),
+        control_session_id: 0,
+        correlation_id: 0,
         start_timestamp_ms: services.now.epoch_ms(),
         start_position: info.join_position(),
+        stop: None,
         geometry,
         mtu_length: info.mtu_length(),
         session_id: info.session_id(),

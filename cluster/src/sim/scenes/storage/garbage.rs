@@ -2,7 +2,7 @@
 //! process that creates them.
 
 use taranis_archive::catalog::{
-    Catalog, Recording, Replacement,
+    Catalog, Recording,
     layout::{ALIGNMENT, ENTRY_BLOCK_AT, ENTRY_BLOCK_LENGTH, HEADER_LENGTH, RawEntry},
 };
 use taranis_runtime::sim::SimAction;
@@ -168,7 +168,7 @@ fn keeps_a_foreign_recording(mark: &str, damage: fn(&mut [u8])) {
     let channel = &mut foreign.original_channel;
     *channel = channel.replace("taranis-owner=cluster0", mark);
     let mut catalog = catalog_of(&stage, member);
-    let (id, _) = (catalog.added_with(Replacement::empty_copy(foreign))).unwrap();
+    let (id, _) = catalog.added(foreign.empty_copy()).unwrap();
     stage.write_file(member, &data(CATALOG), &catalog.image());
     damage_strings(&mut stage, member, id..=id, damage);
     stage.rejoin(member);
