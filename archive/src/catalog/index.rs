@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use taranis_runtime::sbe::{Message as _, TooSmall};
+use taranis_runtime::sbe::Message as _;
 
 use super::{
     coverage::{self, Coverage},
@@ -212,43 +212,24 @@ impl Catalog {
             })
     }
 
-    /// Encodes a recording's descriptor as a message for a control session. Returns its length, or
-    /// `None` for an unknown recording. As in Aeron, the message includes the entry's padding
-    /// (06 §2.4).
-    ///
-    /// # Errors
-    /// [`TooSmall`] if the message does not fit into the buffer.
-    pub fn encode_message(
+    /// Encodes a recording's descriptor as a message for a control session, or returns `None` for
+    /// an unknown recording. As in Aeron, the message includes the entry's padding (06 §2.4).
+    pub fn message(
         &self,
         id: i64,
         control_session_id: i64,
         correlation_id: i64,
-        buffer: &mut [u8],
-    ) -> Result<Option<usize>, TooSmall> {
-        let (Some(slot), Some(recording)) = (self.entries.get(&id), self.get(id)) else {
-            return Ok(None);
-        };
-        let message = RecordingDescriptor {
+    ) -> Option<Vec<u8>> {
+        let slot = self.entries.get(&id)?;
+        let descriptor = RecordingDescriptor {
             control_session_id,
             correlation_id,
-            ..recording.descriptor()
+            ..slot.recording()?.descriptor()
         };
-        let length = message_length(slot);
-        let available = buffer.len();
-        let needed = TooSmall {
-            needed: length,
-            available,
-        };
-        let buffer = buffer.get_mut(..length).ok_or(needed)?;
-        let used = message.encode(buffer)?;
-        buffer[used..].fill(0);
-        Ok(Some(length))
-    }
-
-    /// Returns the length of the message that [`Self::encode_message`] writes.
-    pub fn message_length(&self, id: i64) -> Option<usize> {
-        self.get(id)?;
-        self.entries.get(&id).map(message_length)
+        // An 8-byte message header replaces the 32-byte entry header.
+        let mut message = vec![0; 8 + slot.frame_length - ENTRY_HEADER_LENGTH];
+        descriptor.encode(&mut message).ok()?;
+        Some(message)
     }
 
     /// Returns whether an entry's checksum matches its contents, or `None` if the entry is unknown
@@ -388,10 +369,4 @@ impl Slot {
         }
         header
     }
-}
-
-/// Returns the length of an entry as a message, in which an 8-byte message header replaces the
-/// 32-byte entry header.
-fn message_length(slot: &Slot) -> usize {
-    8 + slot.frame_length - ENTRY_HEADER_LENGTH
 }

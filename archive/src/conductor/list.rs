@@ -213,16 +213,8 @@ pub(super) fn last_matching(
 
 /// Sends a recording's descriptor, and returns whether the recording exists.
 fn describe(catalog: &Catalog, id: i64, session: &mut ControlSession, correlation_id: i64) -> bool {
-    let Some(length) = catalog.message_length(id) else {
-        return false;
-    };
-    let mut message = vec![0; length];
-    let encoded = catalog.encode_message(id, session.id, correlation_id, &mut message);
-    let exists = matches!(encoded, Ok(Some(_)));
-    if exists {
-        session.send(message);
-    }
-    exists
+    let message = catalog.message(id, session.id, correlation_id);
+    message.map(|message| session.send(message)).is_some()
 }
 
 impl Readiness for Listings {

@@ -239,27 +239,19 @@ fn lists_and_lookups_go_by_id() {
 fn a_descriptor_message_has_the_length_of_the_entry_and_the_ids_of_the_request() {
     let mut twin = CatalogAndFile::new(1 << 16, None);
     twin.add(named("aeron:ipc", 1));
-    let length = twin.catalog.message_length(0).unwrap();
+    let buffer = twin.catalog.message(0, 21, 22).unwrap();
     let entry = i32::from_le_bytes(twin.file[32..36].try_into().unwrap());
-    assert_eq!(length as i32, 8 + entry);
-    let mut buffer = vec![0xEE; 512];
-    let written = twin.catalog.encode_message(0, 21, 22, &mut buffer).unwrap();
-    assert_eq!(written, Some(length));
-    let message = RecordingDescriptor::decode(&buffer[..length]).unwrap();
+    assert_eq!(buffer.len() as i32, 8 + entry);
+    let message = RecordingDescriptor::decode(&buffer).unwrap();
     assert_eq!(
         (message.control_session_id, message.correlation_id),
         (21, 22)
     );
     assert_eq!(
-        buffer[8 + 16..length],
+        buffer[8 + 16..],
         twin.file[32 + 32 + 16..32 + 32 + entry as usize]
     );
-    assert_eq!(twin.catalog.encode_message(9, 1, 1, &mut buffer), Ok(None));
-    assert!(
-        twin.catalog
-            .encode_message(0, 1, 1, &mut buffer[..9])
-            .is_err()
-    );
+    assert_eq!(twin.catalog.message(9, 1, 1), None);
 }
 
 /// Damage is reported with its cause, and with an entry's offset where there is one. No input makes
