@@ -21,7 +21,7 @@ use std::{
 };
 
 use taranis_runtime::io::{BlockingOp, Durability, Entry, FileAccess, Opening};
-use taranis_transport::log::{Shape, shape::BadTermLength};
+use taranis_transport::log::Shape;
 
 /// The minimum segment file length, 64 KiB.
 pub(crate) const SEGMENT_LENGTH_MIN: u32 = 64 * 1024;
@@ -44,24 +44,15 @@ pub struct SegmentPlace {
     pub offset: u64,
 }
 
-/// An invalid term length or segment file length.
+/// An invalid segment file length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum BadGeometry {
-    /// The term length is invalid.
-    #[error(transparent)]
-    Term(#[from] BadTermLength),
-    /// The segment file length is invalid.
-    #[error(
-        "segment file length {segment_length}: with term length {term_length} it must be a power of two from {} to {SEGMENT_LENGTH_MAX}",
-        (*term_length).max(SEGMENT_LENGTH_MIN.cast_signed())
-    )]
-    Segment {
-        /// The rejected segment file length.
-        segment_length: i32,
-        /// The recording's term length.
-        term_length: i32,
-    },
+#[error(
+    "segment file length {segment_length}: with term length {term_length} it must be a power of two from {} to {SEGMENT_LENGTH_MAX}",
+    (*term_length).max(SEGMENT_LENGTH_MIN.cast_signed())
+)]
+pub struct BadGeometry {
+    segment_length: i32,
+    term_length: i32,
 }
 
 impl Geometry {
@@ -76,7 +67,7 @@ impl Geometry {
         let max = SEGMENT_LENGTH_MAX.cast_signed();
         let in_range = (min..=max).contains(&segment_length);
         if !in_range || !segment_length.cast_unsigned().is_power_of_two() {
-            return Err(BadGeometry::Segment {
+            return Err(BadGeometry {
                 segment_length,
                 term_length,
             });

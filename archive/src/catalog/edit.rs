@@ -44,37 +44,12 @@ pub enum RefusedEdit {
     /// There is no such recording.
     #[error("unknown recording id: {0}")]
     Unknown(i64),
-    /// The catalog file has reached its maximum length.
-    #[error("catalog is full, max capacity reached: {CAPACITY_MAX}")]
-    Full,
     /// The entry would not fit even if the file had its maximum length.
-    #[error(
-        "recording is too big: total recording length is {length} bytes, available space is {available} bytes"
-    )]
-    TooBig {
-        /// The length of the entry in bytes.
-        length: u64,
-        /// The maximum available space in bytes.
-        available: u64,
-    },
-    /// The state of a deleted entry cannot be changed.
-    #[error("(recordingId={id}) state transition {from:?} -> {to:?} is not allowed")]
-    Transition {
-        /// The recording id.
-        id: i64,
-        /// The current state.
-        from: RecordingState,
-        /// The requested state.
-        to: RecordingState,
-    },
-    /// An entry cannot be marked valid, because its descriptor is invalid.
-    #[error("(recordingId={id}) {problem}")]
-    NotARecording {
-        /// The recording id.
-        id: i64,
-        /// The rule that the descriptor violates.
-        problem: String,
-    },
+    #[error("{0}")]
+    Full(String),
+    /// The entry with this id cannot get the requested state, for this reason.
+    #[error("(recordingId={0}) {1}")]
+    State(i64, String),
 }
 
 impl Catalog {
@@ -403,24 +378,19 @@ impl Catalog {
     }
 
     fn marked(&mut self, id: i64, to: RecordingState) -> Result<Changes, RefusedEdit> {
-        let from = self.state(id).ok_or(RefusedEdit::Unknown(id))?;
+        let slot = self.entries.get(&id).ok_or(RefusedEdit::Unknown(id))?;
+        let from = slot.state();
         if from == RecordingState::Deleted {
-            return Err(RefusedEdit::Transition { id, from, to });
+            let problem = format!("state transition {from:?} -> {to:?} is not allowed");
+            return Err(RefusedEdit::State(id, problem));
         }
         if from == to {
             return Ok(Changes::default());
         }
         if to == RecordingState::Valid {
-            self.must_be_recording(id)?;
+            recording_of(&slot.frame()).map_err(|problem| RefusedEdit::State(id, problem))?;
         }
         Ok(self.set_state(id, to))
-    }
-
-    fn must_be_recording(&self, id: i64) -> Result<(), RefusedEdit> {
-        let slot = self.entries.get(&id).ok_or(RefusedEdit::Unknown(id))?;
-        recording_of(&slot.frame())
-            .map(|_| ())
-            .map_err(|problem| RefusedEdit::NotARecording { id, problem })
     }
 
     pub(crate) fn set_state(&mut self, id: i64, state: RecordingState) -> Changes {
@@ -465,13 +435,14 @@ impl Catalog {
         let target = self.end.saturating_add(more);
         let mut capacity = self.capacity;
         if target > CAPACITY_MAX {
-            if capacity == CAPACITY_MAX {
-                return Err(RefusedEdit::Full);
-            }
-            return Err(RefusedEdit::TooBig {
-                length: more,
-                available: CAPACITY_MAX - self.end,
-            });
+            return Err(RefusedEdit::Full(if capacity == CAPACITY_MAX {
+                format!("catalog is full, max capacity reached: {CAPACITY_MAX}")
+            } else {
+                format!(
+                    "recording is too big: total recording length is {more} bytes, available space is {} bytes",
+                    CAPACITY_MAX - self.end
+                )
+            }));
         }
         while capacity < target {
             // The loop ends, because the capacity is at least the header's length and so grows in

@@ -85,7 +85,10 @@ impl Catalog {
         let (next_recording_id, alignment) = decode_header(file)?;
         let capacity = file.len() as u64;
         if capacity > layout::CAPACITY_MAX {
-            return Err(BadCatalog::TooLong { length: capacity });
+            return Err(BadCatalog::Layout(format!(
+                "{capacity} bytes long; a catalog has at most {}",
+                layout::CAPACITY_MAX
+            )));
         }
         let mut catalog = Self {
             next_recording_id,
@@ -103,10 +106,10 @@ impl Catalog {
             catalog.next_recording_id = expected;
         }
         if catalog.next_recording_id < expected {
-            return Err(BadCatalog::NextRecordingId {
-                expected,
-                actual: catalog.next_recording_id,
-            });
+            return Err(BadCatalog::Layout(format!(
+                "invalid nextRecordingId: expected value greater or equal to {expected}, was {}",
+                catalog.next_recording_id
+            )));
         }
         Ok(catalog)
     }
@@ -120,11 +123,9 @@ impl Catalog {
         if let Some((before, _)) = self.entries.last_key_value()
             && *before >= id
         {
-            return Err(BadCatalog::Order {
-                at,
-                id,
-                before: *before,
-            });
+            return Err(BadCatalog::Layout(format!(
+                "entry at offset {at}: recordingId={id}, but it must be greater than the previous id {before}"
+            )));
         }
         let entry = match raw.state {
             RecordingState::Valid => EntryContent::Valid(
@@ -332,7 +333,7 @@ impl Slot {
         }
     }
 
-    fn state(&self) -> RecordingState {
+    pub(super) fn state(&self) -> RecordingState {
         match &self.entry {
             EntryContent::Valid(_) => RecordingState::Valid,
             EntryContent::Other(state, _) => *state,

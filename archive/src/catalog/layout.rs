@@ -76,48 +76,15 @@ const _: () = {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadCatalog {
-    /// The file is shorter than a catalog header.
-    #[error("{length} bytes long; a catalog has at least {HEADER_LENGTH}")]
-    TooShort {
-        /// The file length in bytes.
-        length: usize,
-    },
-    /// The file exceeds the maximum catalog length.
-    #[error("{length} bytes long; a catalog has at most {CAPACITY_MAX}")]
-    TooLong {
-        /// The file length in bytes.
-        length: u64,
-    },
     /// The file has an unsupported format version.
     #[error("incompatible catalog file version {}, archive software is {}{}", dotted(*version), dotted(VERSION), migration_hint(*version))]
     Version {
         /// The file's version.
         version: i32,
     },
-    /// The entry alignment in the header is invalid.
-    #[error("alignment={alignment} at offset 16: must be a power of two from 8 to 4096")]
-    Alignment {
-        /// The alignment found in the header.
-        alignment: i32,
-    },
-    /// The header's next recording id is not greater than all existing ids.
-    #[error("invalid nextRecordingId: expected value greater or equal to {expected}, was {actual}")]
-    NextRecordingId {
-        /// The id of the last entry plus one.
-        expected: i64,
-        /// The value in the header.
-        actual: i64,
-    },
-    /// An entry extends beyond the end of the file.
-    #[error("entry at offset {at}: length={length}, but only {left} bytes remain in the file")]
-    EntryTooLong {
-        /// The file offset of the entry.
-        at: u64,
-        /// The length in the entry's header.
-        length: i32,
-        /// The number of bytes from the entry to the end of the file.
-        left: usize,
-    },
+    /// The file's length, its header or the sequence of its entries violates this rule.
+    #[error("{0}")]
+    Layout(String),
     /// An entry cannot be decoded.
     #[error("entry at offset {at}: {problem}")]
     Entry {
@@ -125,18 +92,6 @@ pub enum BadCatalog {
         at: u64,
         /// The decoding error.
         problem: Malformed,
-    },
-    /// The recording ids are not in ascending order.
-    #[error(
-        "entry at offset {at}: recordingId={id}, but it must be greater than the previous id {before}"
-    )]
-    Order {
-        /// The file offset of the entry.
-        at: u64,
-        /// The entry's recording id.
-        id: i64,
-        /// The recording id of the previous entry.
-        before: i64,
     },
     /// An entry's descriptor has invalid values.
     #[error("entry at offset {at}: recordingId={id}: {problem}")]
@@ -156,9 +111,10 @@ pub enum BadCatalog {
 /// [`BadCatalog`] if the header is truncated, or has an unsupported version or alignment.
 pub fn decode_header(bytes: &[u8]) -> Result<(i64, u32), BadCatalog> {
     let header = CatalogHeader::decode_body(acting::<CatalogHeader>(), bytes).map_err(|_| {
-        BadCatalog::TooShort {
-            length: bytes.len(),
-        }
+        let length = bytes.len();
+        BadCatalog::Layout(format!(
+            "{length} bytes long; a catalog has at least {HEADER_LENGTH}"
+        ))
     })?;
     if header.version >> 16 != VERSION_MAJOR {
         return Err(BadCatalog::Version {
@@ -167,9 +123,10 @@ pub fn decode_header(bytes: &[u8]) -> Result<(i64, u32), BadCatalog> {
     }
     let alignment = u32::try_from(header.alignment).unwrap_or(0);
     if !alignment.is_power_of_two() || !(8..=4096).contains(&alignment) {
-        return Err(BadCatalog::Alignment {
-            alignment: header.alignment,
-        });
+        return Err(BadCatalog::Layout(format!(
+            "alignment={} at offset 16: must be a power of two from 8 to 4096",
+            header.alignment
+        )));
     }
     Ok((header.next_recording_id, alignment))
 }
@@ -220,11 +177,10 @@ impl<'a> RawEntry<'a> {
                 .map_err(broken)?;
         let frame = frame_length(body_length, alignment).and_then(|length| rest.get(..length));
         let Some(frame) = frame else {
-            return Err(BadCatalog::EntryTooLong {
-                at,
-                length,
-                left: rest.len(),
-            });
+            return Err(BadCatalog::Layout(format!(
+                "entry at offset {at}: length={length}, but only {} bytes remain in the file",
+                rest.len()
+            )));
         };
         Ok(Some(Self {
             state: header.state,
