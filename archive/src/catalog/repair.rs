@@ -1,10 +1,7 @@
 //! Catalog repair at startup, which gives every interrupted recording a stop position before the
 //! archive serves requests (07 §9).
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
+use std::{io, path::Path};
 
 use taranis_runtime::io::{Disk, Entry};
 
@@ -17,7 +14,8 @@ use super::{
     losses::{Loss, end_before, end_of_stopped, path_of, written_until_ms},
     recording::{Recording, Stop},
     recover::{Facts, Verdict, first_frame, judge, run_tag},
-    remnants, setup,
+    remnants,
+    setup::{self, CatalogError, at},
     walk::{FrameExpectations, Tail, has_frames_up_to, walk_marked},
 };
 use crate::{
@@ -26,43 +24,9 @@ use crate::{
     context::TornTail,
     io_failure::{is_damage, is_full},
     recorder::{Evidence, ahead},
-    segment::{BadSegmentName, SegmentFiles, SegmentName, SegmentPlace},
+    segment::{SegmentFiles, SegmentName, SegmentPlace},
     sums,
 };
-
-/// The reason why the archive's files could not be repaired at startup.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum RepairError {
-    /// An I/O operation failed.
-    #[error("{path}: {error}")]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The I/O error.
-        error: io::Error,
-    },
-    /// A segment file has a malformed name.
-    #[error("{directory}: {problem}")]
-    Name {
-        /// The directory.
-        directory: PathBuf,
-        /// The malformed name.
-        problem: BadSegmentName,
-    },
-    /// The last frame of a recording may be torn, and `torn_tail` is set to refuse. No file was
-    /// changed.
-    #[error(
-        "Found potentially incomplete last fragment straddling page boundary in file: {path}\n\
-         Run `ArchiveTool verify` for corrective action! (The fragment begins at byte {begin}; torn_tail=cut cuts it off.)"
-    )]
-    Torn {
-        /// The segment file.
-        path: PathBuf,
-        /// The file offset of the frame.
-        begin: u64,
-    },
-}
 
 /// The settings for repairing recordings.
 #[derive(Clone, Copy, Debug)]
@@ -100,14 +64,14 @@ pub struct Repair {
 /// bytes that are cut off are saved in files named `cut-<recording id>-<position>.dat`.
 ///
 /// # Errors
-/// [`RepairError`]. Nothing was changed if it is [`RepairError::Torn`] or [`RepairError::Name`].
+/// [`CatalogError`]. Nothing was changed if it is [`CatalogError::Torn`] or [`CatalogError::Name`].
 pub fn repair(
     disk: &mut dyn Disk,
     directory: &Path,
     catalog: &mut Catalog,
     evidence: &Evidence,
     rules: Rules,
-) -> Result<Vec<Repair>, RepairError> {
+) -> Result<Vec<Repair>, CatalogError> {
     repair_at(Writes::UNSYNCED, disk, directory, catalog, evidence, rules).map(|it| it.repairs)
 }
 
@@ -126,9 +90,9 @@ pub(crate) fn repair_at(
     catalog: &mut Catalog,
     evidence: &Evidence,
     rules: Rules,
-) -> Result<Recovered, RepairError> {
+) -> Result<Recovered, CatalogError> {
     await_writes(disk, directory, catalog)?;
-    ahead::recover(disk, directory, catalog).map_err(failed(directory))?;
+    ahead::recover(disk, directory, catalog).map_err(at(directory))?;
     // Tidying replaces lost files, which are evidence that a recording was longer.
     let Listing { files, names, .. } = Listing::of(disk, directory)?;
     let findings = Findings {
@@ -142,14 +106,14 @@ pub(crate) fn repair_at(
     let (mut uncertain, mut outdated) = (Vec::new(), Vec::new());
     for recording in catalog.from(i64::MIN).filter(|it| catalog.has_sums(it.id)) {
         let decision = findings.decision(disk, catalog, recording);
-        if decision.map_err(failed(directory))?.is_uncertain {
+        if decision.map_err(at(directory))?.is_uncertain {
             uncertain.push(recording.id);
             outdated.extend(recording.stop.map(|stop| (recording.id, stop.position)));
         }
     }
     store_uncertain(disk, directory, catalog, uncertain)?;
-    sums::recovery::tidy(disk, directory, catalog).map_err(failed(directory))?;
-    sums::recovery::complete_again(disk, directory, catalog).map_err(failed(directory))?;
+    sums::recovery::tidy(disk, directory, catalog).map_err(at(directory))?;
+    sums::recovery::complete_again(disk, directory, catalog).map_err(at(directory))?;
     let listing = Listing::of(disk, directory)?;
     let files = &listing.files;
     let findings = Findings {
@@ -163,7 +127,7 @@ pub(crate) fn repair_at(
         match recording.stop {
             stop if catalog.has_sums(recording.id) => {
                 let end = findings.end_of(disk, catalog, recording);
-                let end = end.map_err(failed(directory))?;
+                let end = end.map_err(at(directory))?;
                 let has_moved = stop.is_none_or(|it| it.position != end.repair.stop);
                 repairs.extend(has_moved.then_some(end.repair));
                 checked.push((recording.clone(), end));
@@ -174,7 +138,7 @@ pub(crate) fn repair_at(
             Some(stop) => {
                 let how = (stop.position, rules.checksum);
                 let end = end_of_stopped(disk, directory, recording, files, how);
-                if let Some(loss) = end.map_err(failed(directory))? {
+                if let Some(loss) = end.map_err(at(directory))? {
                     repairs.push(repair_for_lost_data(recording, loss, rules)?);
                 }
             }
@@ -187,7 +151,7 @@ pub(crate) fn repair_at(
         catalog,
         doubtful.map(|it| it.0.id).collect(),
     )?;
-    let ends = complete(disk, directory, catalog, &checked).map_err(failed(directory))?;
+    let ends = complete(disk, directory, catalog, &checked).map_err(at(directory))?;
     apply(disk, directory, catalog, &listing, &repairs, rules.now_ms)?;
     // Data follows a stop position that is older than the segments, and an extension would erase it.
     outdated.retain(|(id, _)| repairs.iter().all(|it| it.recording_id != *id));
@@ -196,20 +160,20 @@ pub(crate) fn repair_at(
         .filter_map(|(id, stop)| Some((catalog.get(*id)?, *stop)))
     {
         let kept = remnants::keep(disk, directory, recording, files, stop);
-        unless_repairable(kept, true).map_err(failed(directory))?;
+        unless_repairable(kept, true).map_err(at(directory))?;
     }
-    sums::recovery::fill_short_segments(disk, directory, catalog).map_err(failed(directory))?;
-    coverage::check(disk, directory, catalog).map_err(failed(directory))?;
+    sums::recovery::fill_short_segments(disk, directory, catalog).map_err(at(directory))?;
+    coverage::check(disk, directory, catalog).map_err(at(directory))?;
     Ok(Recovered { repairs, ends })
 }
 
 /// Waits for the writes of a killed archive, which could otherwise land after recovery has judged their place.
-fn await_writes(disk: &dyn Disk, directory: &Path, catalog: &Catalog) -> Result<(), RepairError> {
-    for Entry { name, .. } in disk.list(directory).map_err(failed(directory))? {
+fn await_writes(disk: &dyn Disk, directory: &Path, catalog: &Catalog) -> Result<(), CatalogError> {
+    for Entry { name, .. } in disk.list(directory).map_err(at(directory))? {
         let id = name.split_once('-').and_then(|(id, _)| id.parse().ok());
         if id.is_some_and(|id| catalog.get(id).is_none_or(|it| it.stop.is_none())) {
             let path = directory.join(name);
-            disk.await_writes(&path).map_err(failed(&path))?;
+            disk.await_writes(&path).map_err(at(&path))?;
         }
     }
     Ok(())
@@ -253,9 +217,9 @@ struct Listing {
 }
 
 impl Listing {
-    fn of(disk: &dyn Disk, directory: &Path) -> Result<Self, RepairError> {
-        let entries = disk.list(directory).map_err(failed(directory))?;
-        let files = SegmentFiles::among(&entries).map_err(|problem| RepairError::Name {
+    fn of(disk: &dyn Disk, directory: &Path) -> Result<Self, CatalogError> {
+        let entries = disk.list(directory).map_err(at(directory))?;
+        let files = SegmentFiles::among(&entries).map_err(|problem| CatalogError::Name {
             directory: directory.to_owned(),
             problem,
         })?;
@@ -273,12 +237,12 @@ fn store_uncertain(
     directory: &Path,
     catalog: &mut Catalog,
     ids: Vec<i64>,
-) -> Result<(), RepairError> {
+) -> Result<(), CatalogError> {
     let path = directory.join(FILE_NAME);
     for id in ids {
         if let Some(slot) = catalog.entries.get_mut(&id).filter(|it| !it.is_uncertain()) {
-            setup::write(disk, &path, slot.made_uncertain()).map_err(failed(&path))?;
-            disk.sync(&path).map_err(failed(&path))?;
+            setup::write(disk, &path, slot.made_uncertain()).map_err(at(&path))?;
+            disk.sync(&path).map_err(at(&path))?;
         }
     }
     Ok(())
@@ -292,13 +256,13 @@ fn apply(
     listing: &Listing,
     repairs: &[Repair],
     now_ms: i64,
-) -> Result<(), RepairError> {
+) -> Result<(), CatalogError> {
     let Listing { entries, files, .. } = listing;
     let path = directory.join(FILE_NAME);
     let highest = entries.iter().filter_map(|entry| id_of(&entry.name)).max();
     let changes = catalog.id_taken(highest.unwrap_or(-1));
     let is_changed = !repairs.is_empty() || !changes.is_empty();
-    setup::write(disk, &path, changes).map_err(failed(&path))?;
+    setup::write(disk, &path, changes).map_err(at(&path))?;
     // Cut the already stopped recordings first, and keep their stop timestamps. Recovery checks
     // only recordings that stopped shortly before the catalog's latest timestamp. If it wrote a new
     // timestamp first and then crashed, the next recovery would skip them.
@@ -308,10 +272,10 @@ fn apply(
             continue;
         };
         let cut = repair_files(disk, directory, recording, files, repair);
-        unless_repairable(cut, catalog.has_sums(id)).map_err(failed(directory))?;
+        unless_repairable(cut, catalog.has_sums(id)).map_err(at(directory))?;
         if let Ok(changes) = catalog.stop_moved(id, repair.stop) {
-            setup::write(disk, &path, changes).map_err(failed(&path))?;
-            disk.sync(&path).map_err(failed(&path))?;
+            setup::write(disk, &path, changes).map_err(at(&path))?;
+            disk.sync(&path).map_err(at(&path))?;
         }
     }
     for repair in repairs {
@@ -320,22 +284,22 @@ fn apply(
             continue;
         };
         let cut = repair_files(disk, directory, recording, files, repair);
-        unless_repairable(cut, catalog.has_sums(id)).map_err(failed(directory))?;
+        unless_repairable(cut, catalog.has_sums(id)).map_err(at(directory))?;
         let stop = Stop {
             position: repair.stop,
             timestamp_ms: now_ms,
         };
         if let Ok(changes) = catalog.stopped(id, stop) {
-            setup::write(disk, &path, changes).map_err(failed(&path))?;
+            setup::write(disk, &path, changes).map_err(at(&path))?;
         }
     }
     if is_changed {
-        disk.sync(&path).map_err(failed(&path))?;
+        disk.sync(&path).map_err(at(&path))?;
     }
     for name in entries.iter().map(|entry| &entry.name) {
         if is_of_purged(catalog, name) {
             let path = directory.join(name);
-            disk.remove(&path).map_err(failed(&path))?;
+            disk.remove(&path).map_err(at(&path))?;
         }
     }
     Ok(())
@@ -351,13 +315,6 @@ fn unless_repairable(cut: io::Result<()>, has_sums: bool) -> io::Result<()> {
             Err(error)
         }
     })
-}
-
-fn failed(path: &Path) -> impl FnOnce(io::Error) -> RepairError {
-    |error| RepairError::Io {
-        path: path.to_owned(),
-        error,
-    }
 }
 
 /// Returns whether a file belongs to a purged recording. It is then safe to delete, because
@@ -379,12 +336,12 @@ fn repair_for_lost_data(
     recording: &Recording,
     loss: Loss,
     rules: Rules,
-) -> Result<Repair, RepairError> {
+) -> Result<Repair, CatalogError> {
     let (id, end) = (recording.id, loss.position.max(recording.start_position));
     if let Some((path, begin)) = loss.doubtful
         && rules.torn_tail == TornTail::Refuse
     {
-        return Err(RepairError::Torn { path, begin });
+        return Err(CatalogError::Torn { path, begin });
     }
     tracing::warn!(
         "recording {id} lost data from position {end} that never reached the disk; it now ends there"
@@ -405,7 +362,7 @@ pub(crate) fn plan(
     files: &SegmentFiles,
     evidence: &Evidence,
     rules: Rules,
-) -> Result<Repair, RepairError> {
+) -> Result<Repair, CatalogError> {
     let facts = Facts {
         geometry: recording.geometry,
         start: recording.start_position,
@@ -440,7 +397,7 @@ pub(crate) fn plan(
             if !evidence.is_of_this_boot() {
                 let how = (from.base, rules.checksum);
                 let end = end_before(disk, directory, recording, files, how);
-                if let Some(loss) = end.map_err(failed(directory))? {
+                if let Some(loss) = end.map_err(at(directory))? {
                     return repair_for_lost_data(recording, loss, rules);
                 }
             }
@@ -451,11 +408,11 @@ pub(crate) fn plan(
                 marks = marks.after_power_failure(disk, directory);
             }
             let walked = walk_marked(disk, &path, &facts.geometry, from, marks);
-            let tail = walked.map_err(failed(&path))?;
+            let tail = walked.map_err(at(&path))?;
             let end = match tail {
                 Tail::Whole { end } => end,
                 Tail::Doubtful { begin, .. } if rules.torn_tail == TornTail::Refuse => {
-                    return Err(RepairError::Torn { path, begin });
+                    return Err(CatalogError::Torn { path, begin });
                 }
                 Tail::Doubtful { begin, .. } => {
                     repair.torn = true;
@@ -481,7 +438,7 @@ fn confirm_saved_position(
     recording_id: i64,
     facts: Facts,
     stop: i64,
-) -> Result<Verdict, RepairError> {
+) -> Result<Verdict, CatalogError> {
     let Facts {
         geometry, start, ..
     } = facts;
@@ -502,7 +459,7 @@ fn confirm_saved_position(
             );
             Ok(Verdict::Walk { from })
         }
-        Err(error) => Err(RepairError::Io { path, error }),
+        Err(error) => Err(CatalogError::Io { path, error }),
     }
 }
 

@@ -14,11 +14,14 @@ use super::{
     recording::{ChannelDamage, Recording},
 };
 use crate::{
-    checksum::Checksum, io_failure::is_full, recorder::UNSYNCED_SEGMENTS, segment::SegmentName,
+    checksum::Checksum,
+    io_failure::is_full,
+    recorder::UNSYNCED_SEGMENTS,
+    segment::{BadSegmentName, SegmentName},
     sums,
 };
 
-/// The reason why an archive's catalog cannot be opened.
+/// The reason why an archive's catalog cannot be opened, or its recordings cannot be repaired.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CatalogError {
@@ -48,6 +51,26 @@ pub enum CatalogError {
         path: PathBuf,
         /// The location and nature of the problem.
         problem: BadCatalog,
+    },
+    /// A segment file has a malformed name.
+    #[error("{directory}: {problem}")]
+    Name {
+        /// The directory.
+        directory: PathBuf,
+        /// The malformed name.
+        problem: BadSegmentName,
+    },
+    /// The last frame of a recording may be torn, and `torn_tail` is set to refuse. No file was
+    /// changed.
+    #[error(
+        "Found potentially incomplete last fragment straddling page boundary in file: {path}\n\
+         Run `ArchiveTool verify` for corrective action! (The fragment begins at byte {begin}; torn_tail=cut cuts it off.)"
+    )]
+    Torn {
+        /// The segment file.
+        path: PathBuf,
+        /// The file offset of the frame.
+        begin: u64,
     },
 }
 

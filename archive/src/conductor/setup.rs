@@ -36,7 +36,7 @@ use crate::{
         self, Catalog, CatalogError,
         last_run::{LastRun, Run},
         mapped_note,
-        repair::{Recovered, RepairError, Rules, repair_at},
+        repair::{Recovered, Rules, repair_at},
         setup::at,
     },
     context::{Context, TornTail, WriteMode},
@@ -160,15 +160,13 @@ pub struct ArchiveSetup {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SetupError {
-    /// The catalog could not be opened.
+    /// The catalog could not be opened, or a recording that a crash has interrupted could not be
+    /// repaired.
     #[error(transparent)]
     Catalog(#[from] CatalogError),
     /// Another archive is running in the directory, or the mark file cannot be used.
     #[error(transparent)]
     Mark(#[from] ArchiveMarkError),
-    /// A recording that was interrupted by a crash could not be repaired.
-    #[error(transparent)]
-    Repair(#[from] RepairError),
     /// Recording events are enabled, but no channel is configured for them.
     #[error(
         "recording_events_enabled=true needs a recording_events_channel, such as aeron:udp?control-mode=dynamic|control=localhost:8030"

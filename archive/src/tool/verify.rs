@@ -9,10 +9,10 @@ use super::{
 };
 use crate::{
     catalog::{
-        Recording, Stop,
+        CatalogError, Recording, Stop,
         checked_end::{Findings, Writes},
         coverage::{Coverage, Names},
-        repair::{Repair, RepairError, Rules, plan, repair_files},
+        repair::{Repair, Rules, plan, repair_files},
     },
     checksum::Checksum,
     codecs::RecordingState,
@@ -232,12 +232,11 @@ impl ArchiveTool<'_> {
             rules,
         ) {
             Ok(repair) => self.stop(&recording, &repair, verify_context),
-            Err(RepairError::Torn { path, begin }) => Ok(Finding::Torn(format!(
+            Err(CatalogError::Torn { path, begin }) => Ok(Finding::Torn(format!(
                 "the last frame, at byte {begin} of {}, may be torn",
                 path.display()
             ))),
-            Err(RepairError::Io { path, error }) => Err(at(&path)(error).into()),
-            Err(RepairError::Name { problem, .. }) => Err(problem.into()),
+            Err(error) => Err(error.into()),
         }
     }
 

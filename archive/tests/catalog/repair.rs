@@ -8,9 +8,9 @@ use std::{
 
 use taranis_archive::{
     catalog::{
-        Catalog, Stop,
+        Catalog, CatalogError, Stop,
         recover::run_tag,
-        repair::{Repair, RepairError, Rules, repair},
+        repair::{Repair, Rules, repair},
     },
     checksum::Checksum,
     context::TornTail,
@@ -52,7 +52,7 @@ impl Case {
         path
     }
 
-    fn repair(&mut self, torn_tail: TornTail) -> Result<Repair, RepairError> {
+    fn repair(&mut self, torn_tail: TornTail) -> Result<Repair, CatalogError> {
         self.repair_with(torn_tail, None)
     }
 
@@ -60,7 +60,7 @@ impl Case {
         &mut self,
         torn_tail: TornTail,
         checksum: Option<Checksum>,
-    ) -> Result<Repair, RepairError> {
+    ) -> Result<Repair, CatalogError> {
         let rules = Rules {
             torn_tail,
             checksum,
@@ -71,7 +71,7 @@ impl Case {
 
     /// Runs recovery with a progress file which claims that everything before `recorded` was
     /// written.
-    fn repair_recorded(&mut self, recorded: i64) -> Result<Repair, RepairError> {
+    fn repair_recorded(&mut self, recorded: i64) -> Result<Repair, CatalogError> {
         let evidence = self.evidence(recorded);
         let rules = Rules {
             torn_tail: TornTail::Refuse,
@@ -90,7 +90,7 @@ impl Case {
         Evidence::read(&FileRegions, &words, boot).unwrap()
     }
 
-    fn repair_by(&mut self, evidence: &Evidence, rules: Rules) -> Result<Repair, RepairError> {
+    fn repair_by(&mut self, evidence: &Evidence, rules: Rules) -> Result<Repair, CatalogError> {
         let root = Path::new(ROOT);
         let done = repair(&mut self.disk, root, &mut self.catalog, evidence, rules)?;
         let stop = self.catalog.get(0).unwrap().stop.unwrap();

@@ -5,8 +5,8 @@ use std::{ops::Range, path::PathBuf};
 
 use taranis_archive::{
     catalog::{
-        Catalog, Stop,
-        repair::{RepairError, Rules, repair},
+        Catalog, CatalogError, Stop,
+        repair::{Rules, repair},
     },
     checksum::Checksum,
     context::TornTail,
@@ -94,7 +94,7 @@ impl Directory {
         &mut self,
         torn_tail: TornTail,
         checksum: Option<Checksum>,
-    ) -> Result<i64, RepairError> {
+    ) -> Result<i64, CatalogError> {
         std::fs::write(self.path("archive.catalog"), self.catalog.image()).unwrap();
         let rules = Rules {
             torn_tail,
@@ -164,7 +164,7 @@ fn a_hole_in_the_last_frame_of_an_interrupted_recording_is_judged_by_aerons_rule
         return;
     };
     let refused = copy.recover(TornTail::Refuse, None);
-    assert!(matches!(refused, Err(RepairError::Torn { .. })));
+    assert!(matches!(refused, Err(CatalogError::Torn { .. })));
     assert_eq!(copy.recover(TornTail::Cut, None).unwrap(), ZEROS_AT);
     copy.assert_holds("cut-0-8192.dat", &frame(ZEROS_AT, &[0; 10_208]));
 }
@@ -283,7 +283,7 @@ fn a_mapped_recording_ends_before_a_frame_whose_page_holds_the_zeros_written_ahe
         }
         if has_note && stream.len() < END {
             let refused = directory.recover(TornTail::Refuse, None).unwrap_err();
-            assert!(matches!(refused, RepairError::Torn { begin, .. } if begin == TORN_AT as u64));
+            assert!(matches!(refused, CatalogError::Torn { begin, .. } if begin == TORN_AT as u64));
             return Some(directory.recover(TornTail::Cut, None).unwrap() as usize);
         }
         Some(directory.recover(TornTail::Refuse, None).unwrap() as usize)
