@@ -238,22 +238,6 @@ impl Catalog {
         Ok(self.set_state(id, RecordingState::Deleted))
     }
 
-    /// Marks an entry as invalid, for the archive tool. Does nothing if it is already invalid.
-    ///
-    /// # Errors
-    /// [`RefusedEdit`] for an unknown or deleted entry.
-    pub fn marked_invalid(&mut self, id: i64) -> Result<Changes, RefusedEdit> {
-        self.marked(id, RecordingState::Invalid)
-    }
-
-    /// Marks an entry as valid again, for the archive tool.
-    ///
-    /// # Errors
-    /// [`RefusedEdit`] for an unknown or deleted entry, or one whose descriptor is invalid.
-    pub fn marked_valid(&mut self, id: i64) -> Result<Changes, RefusedEdit> {
-        self.marked(id, RecordingState::Valid)
-    }
-
     /// Replaces a descriptor, except for its three ids. If the new one needs a longer entry, all
     /// later entries move and the whole file is rewritten.
     ///
@@ -377,7 +361,13 @@ impl Catalog {
         Ok(changes)
     }
 
-    fn marked(&mut self, id: i64, to: RecordingState) -> Result<Changes, RefusedEdit> {
+    /// Marks an entry as invalid, or as valid again, for the archive tool. Does nothing if it
+    /// already has that state.
+    ///
+    /// # Errors
+    /// [`RefusedEdit`] for an unknown or deleted entry, or for one that is to be valid although its
+    /// descriptor is not.
+    pub fn marked(&mut self, id: i64, to: RecordingState) -> Result<Changes, RefusedEdit> {
         let slot = self.entries.get(&id).ok_or(RefusedEdit::Unknown(id))?;
         let from = slot.state();
         if from == RecordingState::Deleted {

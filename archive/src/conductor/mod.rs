@@ -59,27 +59,14 @@ use self::{client::EmbeddedClient, core::ConductorState, start::Starting};
 
 const ROLE: &str = "archive-conductor";
 
-/// The archive conductor agent, which embeds its own Aeron client.
-pub(crate) struct ArchiveConductor {
-    phase: Phase,
-}
-
-enum Phase {
+/// The archive conductor agent, which embeds its own Aeron client and connects to the media driver
+/// by itself.
+enum ArchiveConductor {
     Starting(Box<Starting>),
     Running {
         client: EmbeddedClient,
         core: Box<ConductorState>,
     },
-}
-
-impl ArchiveConductor {
-    /// Creates one agent that runs the whole archive, regardless of `threading_mode`. The agent
-    /// connects to the media driver by itself.
-    pub(crate) fn new(setup: ArchiveSetup) -> Self {
-        Self {
-            phase: Phase::Starting(Box::new(Starting::new(setup))),
-        }
-    }
 }
 
 impl Agent for ArchiveConductor {
@@ -88,7 +75,7 @@ impl Agent for ArchiveConductor {
     }
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
-        if let Phase::Starting(starting) = &self.phase {
+        if let Self::Starting(starting) = self {
             starting.register_heartbeat(cycle.heartbeats());
         }
         Ok(())
@@ -101,24 +88,24 @@ impl Agent for ArchiveConductor {
     }
 
     fn has_work(&mut self, probe: Probe) -> bool {
-        match &mut self.phase {
-            Phase::Starting(_) => true,
-            Phase::Running { client, core } => core.has_work(probe) || client.has_work(probe),
+        match self {
+            Self::Starting(_) => true,
+            Self::Running { client, core } => core.has_work(probe) || client.has_work(probe),
         }
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        match &mut self.phase {
-            Phase::Starting(starting) => {
+        match self {
+            Self::Starting(starting) => {
                 let started = starting.turn(cycle).map_err(Fault::stop)?;
                 let work = usize::from(started.is_some());
                 if let Some((client, core)) = started {
                     let client = EmbeddedClient::new(client);
-                    self.phase = Phase::Running { client, core };
+                    *self = Self::Running { client, core };
                 }
                 Ok(WorkStatus::Worked(work))
             }
-            Phase::Running { client, core } => {
+            Self::Running { client, core } => {
                 let work = core.take_recorder_completions(cycle) + client.turn(cycle)?;
                 if core.services.aeron.is_closed() {
                     return Err(Fault::stop("the archive's Aeron client is closed"));
@@ -133,8 +120,8 @@ impl Agent for ArchiveConductor {
     }
 
     fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        match &mut self.phase {
-            Phase::Running { client, core } => {
+        match self {
+            Self::Running { client, core } => {
                 core.take_recorder_completions(cycle);
                 client.turn(cycle)?;
                 if core.close_turn(cycle).map_err(Fault::stop)? {
@@ -144,14 +131,14 @@ impl Agent for ArchiveConductor {
                 }
                 Ok(WorkStatus::Worked(1))
             }
-            Phase::Starting(_) => Ok(WorkStatus::Finished),
+            Self::Starting(_) => Ok(WorkStatus::Finished),
         }
     }
 
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {
-        match &mut self.phase {
-            Phase::Starting(starting) => starting.close(),
-            Phase::Running { core, .. } => core.close(),
+        match self {
+            Self::Starting(starting) => starting.close(),
+            Self::Running { core, .. } => core.close(),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use taranis_runtime::{agent::Agent, config::Setting};
 
-use super::{ArchiveConductor, ArchiveSetup, ROLE};
+use super::{ArchiveConductor, ArchiveSetup, ROLE, start::Starting};
 
 /// The way in which the recorder and the replayer are run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,8 +41,6 @@ impl ArchiveSetup {
     /// Each agent may run on any thread. Keep this order if they share one, so that the conductor
     /// closes first. When they close, the recorder and the replayer wait up to 10 s for the
     /// conductor to end their sessions.
-    ///
-    /// `ArchiveConductor::new` always creates the whole archive as one agent instead.
     pub fn into_agents(mut self) -> Vec<(&'static str, Box<dyn Agent>)> {
         let mut agents = match self.settings.threading_mode {
             ArchiveThreadingMode::Shared => Vec::new(),
@@ -50,7 +48,8 @@ impl ArchiveSetup {
                 vec![self.recorder.dedicate(), self.replayer.dedicate()]
             }
         };
-        agents.push((ROLE, Box::new(ArchiveConductor::new(self))));
+        let conductor = ArchiveConductor::Starting(Box::new(Starting::new(self)));
+        agents.push((ROLE, Box::new(conductor)));
         agents
     }
 }

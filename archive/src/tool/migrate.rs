@@ -30,9 +30,14 @@ const SLOT_LENGTH: u32 = 1024;
 /// The temporary name of the converted catalog, as in Aeron.
 const UPDATED_NAME: &str = "archive.catalog.updated";
 
-/// Converts a directory if it has format 2, and returns whether it had. Without `owners`, this is a
-/// dry run.
-pub(super) fn migrate(
+/// Converts a directory from format 2, and returns whether it had that format. `owners`
+/// identifies the caller, which must hold the directory's lock, and the lock's previous
+/// holders. `None` makes this a dry run. An interrupted conversion can be repeated.
+///
+/// # Errors
+/// [`ToolError::File`] for a format other than 2 or 3, or a corrupt catalog.
+/// [`ToolError::Live`] if an archive is running.
+pub fn migrate(
     disk: &mut dyn Disk,
     names: &dyn RegionSource,
     directory: &Path,

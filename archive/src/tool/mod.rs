@@ -17,6 +17,7 @@ mod verify;
 
 pub use dump::RecordedFrame;
 pub use marks::{LoggedError, MarkInfo};
+pub use migrate::migrate;
 pub use tidy::CleanupSummary;
 pub use verify::{Finding, Verification};
 
@@ -150,7 +151,7 @@ impl<'a> ArchiveTool<'a> {
     /// [`ToolError::Edit`] for an entry that is unknown, deleted or has an invalid descriptor, or
     /// [`ToolError::File`].
     pub fn mark_valid(&mut self, id: i64) -> Result<bool, ToolError> {
-        let changes = self.catalog.marked_valid(id)?;
+        let changes = self.catalog.marked(id, RecordingState::Valid)?;
         self.write(changes)
     }
 
@@ -164,7 +165,7 @@ impl<'a> ArchiveTool<'a> {
             self.damaged.retain(|other| *other != id);
             self.catalog.set_state(id, RecordingState::Invalid)
         } else {
-            self.catalog.marked_invalid(id)?
+            self.catalog.marked(id, RecordingState::Invalid)?
         };
         self.write(changes)
     }
@@ -191,24 +192,12 @@ impl<'a> ArchiveTool<'a> {
         MarkInfo::read(self.disk, &self.directory)
     }
 
-    /// Converts a directory from format 2, and returns whether it had that format. `owners`
-    /// identifies the caller, which must hold the directory's lock, and the lock's previous
-    /// holders. `None` makes this a dry run. An interrupted conversion can be repeated.
-    ///
-    /// # Errors
-    /// [`ToolError::File`] for a format other than 2 or 3, or a corrupt catalog.
-    /// [`ToolError::Live`] if an archive is running.
-    pub fn migrate(
-        disk: &mut dyn Disk,
-        names: &dyn RegionSource,
-        directory: &Path,
-        owners: Option<(Owner, Predecessors)>,
-    ) -> Result<bool, ToolError> {
-        migrate::migrate(disk, names, directory, owners)
-    }
-
     fn reader(&self) -> SegmentReader<'_> {
-        SegmentReader::new(self.disk, self.names, &self.directory)
+        SegmentReader {
+            disk: self.disk,
+            names: self.names,
+            directory: &self.directory,
+        }
     }
 
     fn recording(&self, id: i64) -> Result<Recording, ToolError> {

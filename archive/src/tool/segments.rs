@@ -23,24 +23,12 @@ use crate::{
 
 /// A read-only view of the segment files in a directory.
 pub(super) struct SegmentReader<'a> {
-    disk: &'a dyn Disk,
-    names: &'a dyn RegionSource,
-    directory: &'a Path,
+    pub(super) disk: &'a dyn Disk,
+    pub(super) names: &'a dyn RegionSource,
+    pub(super) directory: &'a Path,
 }
 
-impl<'a> SegmentReader<'a> {
-    pub(super) fn new(
-        disk: &'a dyn Disk,
-        names: &'a dyn RegionSource,
-        directory: &'a Path,
-    ) -> Self {
-        Self {
-            disk,
-            names,
-            directory,
-        }
-    }
-
+impl SegmentReader<'_> {
     /// Reads the positions that the recorder saved for crash recovery. Without them, stop positions
     /// are found by scanning frames, as for recordings made by Aeron's archive.
     pub(super) fn evidence(&self) -> Evidence {

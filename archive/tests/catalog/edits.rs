@@ -110,11 +110,11 @@ fn every_edit_leaves_file_and_memory_the_same() {
         let extended = twin.catalog.get(1).unwrap();
         assert_eq!((extended.stop, extended.session_id), (None, 77));
         twin.edit(|catalog| catalog.purged(2));
-        twin.edit(|catalog| catalog.marked_invalid(3));
-        twin.edit(|catalog| catalog.marked_invalid(3));
+        twin.edit(|catalog| catalog.marked(3, RecordingState::Invalid));
+        twin.edit(|catalog| catalog.marked(3, RecordingState::Invalid));
         assert_eq!(twin.catalog.len(), 3);
         assert_eq!(twin.catalog.get(3), None);
-        twin.edit(|catalog| catalog.marked_valid(3));
+        twin.edit(|catalog| catalog.marked(3, RecordingState::Valid));
         assert!(twin.catalog.get(3).is_some());
         for id in [0, 1, 3, 4] {
             let intact = twin.catalog.is_intact(id);
@@ -136,7 +136,7 @@ fn a_longer_replacement_moves_all_entries_behind_it() {
             twin.add(named("aeron:ipc", session));
         }
         twin.edit(|catalog| catalog.purged(2));
-        twin.edit(|catalog| catalog.marked_invalid(3));
+        twin.edit(|catalog| catalog.marked(3, RecordingState::Invalid));
         let long = format!("aeron:ipc?alias={}", "x".repeat(300));
         twin.edit(|catalog| catalog.channel_updated(1, &long, "aeron:ipc"));
         assert_eq!(twin.catalog.get(1).unwrap().original_channel, long);
@@ -146,7 +146,7 @@ fn a_longer_replacement_moves_all_entries_behind_it() {
         };
         twin.edit(|catalog| catalog.replaced(1, by));
         assert_eq!(twin.catalog.get(1).unwrap().session_id, 9);
-        twin.edit(|catalog| catalog.marked_valid(3));
+        twin.edit(|catalog| catalog.marked(3, RecordingState::Valid));
         assert_eq!(twin.catalog.is_intact(1), checksum.map(|_| true));
         assert_eq!(twin.add(named("aeron:ipc", 4)), 4);
     }
@@ -179,7 +179,10 @@ fn edits_of_an_unknown_or_purged_recording_change_nothing() {
     let text = catalog.stopped(0, STOP).unwrap_err().to_string();
     assert_eq!(text, "unknown recording id: 0");
     assert_eq!(catalog.purged(5), Err(RefusedEdit::Unknown(5)));
-    let text = catalog.marked_invalid(0).unwrap_err().to_string();
+    let text = catalog
+        .marked(0, RecordingState::Invalid)
+        .unwrap_err()
+        .to_string();
     assert_eq!(
         text,
         "(recordingId=0) state transition Deleted -> Invalid is not allowed"

@@ -13,6 +13,7 @@ use taranis_archive::{
         repair::{Repair, Rules, repair},
     },
     checksum::Checksum,
+    codecs::RecordingState,
     context::TornTail,
     recorder::{Evidence, Progress, UNSYNCED_SEGMENTS, progress},
 };
@@ -412,7 +413,7 @@ fn only_interrupted_recordings_are_repaired() {
         timestamp_ms: 1,
     };
     let _ = catalog.stopped(1, stop).unwrap();
-    let _ = catalog.marked_invalid(2).unwrap();
+    let _ = catalog.marked(2, RecordingState::Invalid).unwrap();
     let _ = catalog.purged(3).unwrap();
     case.disk.remove(&path("archive.catalog")).unwrap();
     case.disk

@@ -6,7 +6,7 @@ use std::{io, ops::ControlFlow, path::Path};
 use taranis_archive::{
     catalog::layout::RawEntry,
     checksum::Checksum,
-    tool::{ArchiveTool, Finding, ToolError, Verification},
+    tool::{self, ArchiveTool, Finding, ToolError, Verification},
 };
 use taranis_runtime::{
     io::{Disk, Entry},
@@ -291,7 +291,7 @@ fn format_2_is_converted_also_after_attempts_that_were_cut_short() {
         let owners = Some((me, Predecessors::default()));
         world.with_files(|disk, names| {
             let disk = &mut FailingDisk(disk, changes);
-            ArchiveTool::migrate(disk, names, Path::new("/archive"), owners).is_ok()
+            tool::migrate(disk, names, Path::new("/archive"), owners).is_ok()
         })
     });
     assert_eq!(attempts, Some(3));

@@ -22,7 +22,7 @@ use clap::{Args, Subcommand};
 use taranis_archive::{
     checksum::Checksum,
     codecs::RecordingState,
-    tool::{ArchiveTool, ToolError, Verification},
+    tool::{self, ArchiveTool, ToolError, Verification},
 };
 use taranis_runtime::{
     clock::Now,
@@ -314,7 +314,7 @@ impl ArchiveDirFlags {
     }
 
     fn migrate(&self, consent: &Consent) -> CommandResult {
-        let migrate = |owners| ArchiveTool::migrate(&mut OsDisk, &FileRegions, &self.dir, owners);
+        let migrate = |owners| tool::migrate(&mut OsDisk, &FileRegions, &self.dir, owners);
         let mut is_old = migrate(None)?;
         if is_old && consent.yes {
             let (me, lock) = self.lock()?;
