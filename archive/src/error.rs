@@ -1,72 +1,54 @@
 //! The error codes of the control protocol (06 §4).
 
-/// The reason why the archive rejected a request. It is the relevant id of a control response with
-/// the code `Error`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum ErrorCode {
-    /// An error that has no specific code.
-    Generic = 0,
-    /// The session already has a listing in progress.
-    ActiveListing = 1,
-    /// The recording is active, or a replay of it prevents the operation.
-    ActiveRecording = 2,
-    /// The channel and stream are already being recorded.
-    ActiveSubscription = 3,
-    /// There is no matching recording subscription.
-    UnknownSubscription = 4,
-    /// There is no such recording.
-    UnknownRecording = 5,
-    /// There is no such replay. The archive never sends this code.
-    UnknownReplay = 6,
-    /// The maximum number of concurrent replays has been reached.
-    MaxReplays = 7,
-    /// The maximum number of concurrent recordings has been reached.
-    MaxRecordings = 8,
-    /// The image does not start at the recording's stop position, or has a different initial term
-    /// id, term length or MTU.
-    InvalidExtension = 9,
-    /// The client failed to authenticate.
-    AuthenticationRejected = 10,
-    /// The disk is full, or its free space is below the threshold.
-    StorageSpace = 11,
-    /// There is no such replication.
-    UnknownReplication = 12,
-    /// The client is not authorised to make this request.
-    UnauthorisedAction = 13,
-    /// The source archive of a replication cannot be reached.
-    ReplicationConnectionFailure = 14,
-    /// The recording has no data to replay.
-    EmptyRecording = 15,
-    /// A position is outside the recording, or is not the start of a frame.
-    InvalidPosition = 16,
+use taranis_runtime::sbe;
+
+sbe::enums! {
+    /// The reason why the archive rejected a request. It is the relevant id of a control response
+    /// with the code `Error`.
+    #[non_exhaustive]
+    pub enum ErrorCode {
+        /// An error that has no specific code.
+        Generic = 0,
+        /// The session already has a listing in progress.
+        ActiveListing = 1,
+        /// The recording is active, or a replay of it prevents the operation.
+        ActiveRecording = 2,
+        /// The channel and stream are already being recorded.
+        ActiveSubscription = 3,
+        /// There is no matching recording subscription.
+        UnknownSubscription = 4,
+        /// There is no such recording.
+        UnknownRecording = 5,
+        /// There is no such replay. The archive never sends this code.
+        UnknownReplay = 6,
+        /// The maximum number of concurrent replays has been reached.
+        MaxReplays = 7,
+        /// The maximum number of concurrent recordings has been reached.
+        MaxRecordings = 8,
+        /// The image does not start at the recording's stop position, or has a different initial
+        /// term id, term length or MTU.
+        InvalidExtension = 9,
+        /// The client failed to authenticate.
+        AuthenticationRejected = 10,
+        /// The disk is full, or its free space is below the threshold.
+        StorageSpace = 11,
+        /// There is no such replication.
+        UnknownReplication = 12,
+        /// The client is not authorised to make this request.
+        UnauthorisedAction = 13,
+        /// The source archive of a replication cannot be reached.
+        ReplicationConnectionFailure = 14,
+        /// The recording has no data to replay.
+        EmptyRecording = 15,
+        /// A position is outside the recording, or is not the start of a frame.
+        InvalidPosition = 16,
+    }
 }
 
 impl ErrorCode {
-    /// All error codes, in numeric order.
-    pub(crate) const ALL: [Self; 17] = [
-        Self::Generic,
-        Self::ActiveListing,
-        Self::ActiveRecording,
-        Self::ActiveSubscription,
-        Self::UnknownSubscription,
-        Self::UnknownRecording,
-        Self::UnknownReplay,
-        Self::MaxReplays,
-        Self::MaxRecordings,
-        Self::InvalidExtension,
-        Self::AuthenticationRejected,
-        Self::StorageSpace,
-        Self::UnknownReplication,
-        Self::UnauthorisedAction,
-        Self::ReplicationConnectionFailure,
-        Self::EmptyRecording,
-        Self::InvalidPosition,
-    ];
-
     /// Returns the code for a response's relevant id, or `None` if this version does not know it.
     pub fn of(relevant_id: i64) -> Option<Self> {
-        Self::ALL.get(usize::try_from(relevant_id).ok()?).copied()
+        Self::from_wire(relevant_id.try_into().ok()?)
     }
 
     /// Returns the relevant id that represents this code in a response.
@@ -82,9 +64,8 @@ mod tests {
     /// Every error code converts to its relevant id and back (06 §4).
     #[test]
     fn error_codes_round_trip_through_their_relevant_ids() {
-        for (id, code) in (0..).zip(ErrorCode::ALL) {
-            assert_eq!(code.relevant_id(), id);
-            assert_eq!(ErrorCode::of(id), Some(code));
+        for id in 0..17 {
+            assert_eq!(ErrorCode::of(id).map(ErrorCode::relevant_id), Some(id));
         }
         assert_eq!(ErrorCode::of(17), None);
         assert_eq!(ErrorCode::of(-1), None);
