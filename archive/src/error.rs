@@ -1,6 +1,9 @@
-//! The error codes of the control protocol (06 §4).
+//! The error codes of the control protocol, and the error with which a request is rejected (06 §4).
 
 use taranis_runtime::sbe;
+use taranis_transport::{client::ClientError, uri::UriError};
+
+use crate::catalog::RefusedEdit;
 
 sbe::enums! {
     /// The reason why the archive rejected a request. It is the relevant id of a control response
@@ -54,6 +57,44 @@ impl ErrorCode {
     /// Returns the relevant id that represents this code in a response.
     pub const fn relevant_id(self) -> i64 {
         self as i64
+    }
+}
+
+/// The error code and message with which a request is rejected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    pub(crate) code: ErrorCode,
+    pub(crate) words: String,
+}
+
+impl Refusal {
+    pub(crate) fn new(code: ErrorCode, words: impl Into<String>) -> Self {
+        Self {
+            code,
+            words: words.into(),
+        }
+    }
+
+    pub(crate) fn generic(words: impl ToString) -> Self {
+        Self::new(ErrorCode::Generic, words.to_string())
+    }
+}
+
+impl From<UriError> for Refusal {
+    fn from(error: UriError) -> Self {
+        Self::generic(error)
+    }
+}
+
+impl From<RefusedEdit> for Refusal {
+    fn from(error: RefusedEdit) -> Self {
+        Self::generic(error)
+    }
+}
+
+impl From<ClientError> for Refusal {
+    fn from(error: ClientError) -> Self {
+        Self::generic(error)
     }
 }
 

@@ -11,7 +11,6 @@ use taranis_transport::uri::ChannelUri;
 
 use super::{
     recordings::subscriptions::Subscriptions,
-    refusal::Refusal,
     sessions::Sessions,
     store::{CatalogStore, Edit},
 };
@@ -22,7 +21,7 @@ use crate::{
         response::RecordingSubscriptionDescriptor,
     },
     control::{ClientRequest, ControlSession, channel::stripped},
-    error::ErrorCode,
+    error::{ErrorCode, Refusal},
 };
 
 /// The maximum number of catalog entries that one listing examines per duty cycle.

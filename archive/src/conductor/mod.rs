@@ -30,7 +30,6 @@ pub mod inspector;
 mod list;
 mod owner;
 mod recordings;
-mod refusal;
 mod remote_channels;
 mod replays;
 mod replications;

@@ -10,7 +10,6 @@ use taranis_transport::uri::{ChannelUri, keys};
 
 use super::{
     recordings::{Recordings, subscriptions::RecordedStream},
-    refusal::Refusal,
     replays::tokens::Tokens,
     segments::Segments,
     services::Services,
@@ -26,7 +25,7 @@ use crate::{
         control::{ReplicateRequest, ReplicateRequest2, TaggedReplicateRequest},
     },
     control::ClientRequest,
-    error::ErrorCode,
+    error::{ErrorCode, Refusal},
     replication::{
         CopyParams, LocalRecording, Overlap, OverlapRead, Replicating, ReplicationOrder,
         ReplicationSession,
@@ -156,10 +155,11 @@ impl Replications {
                 .session
                 .turn(&services.aeron, services.now, local);
             work += match turned {
-                Replicating::Worked(done) => done,
+                Ok(Replicating::Worked(done)) => done,
                 _ => 1,
             };
-            let handled = replication.handle(turned, services, recordings, segments);
+            let handled =
+                turned.and_then(|it| replication.handle(it, services, recordings, segments));
             handled.unwrap_or_else(|refusal| {
                 replication.fail(&refusal, services, recordings);
                 false
@@ -266,7 +266,6 @@ impl Replication {
                 self.end(synced, &mut services.sessions, recordings);
                 return Ok(false);
             }
-            Replicating::Failed(failure) => return Err(failure.into()),
         }
         Ok(true)
     }

@@ -7,7 +7,6 @@ use super::{
     core::ConductorState,
     list::{last_matching, list_one},
     recordings::subscriptions::RecordedStream,
-    refusal::Refusal,
     remote_channels::with_own_protection,
     replays::{params::ReplayParams, tokens::replay_by_token},
     replications::{of_plain, of_tagged},
@@ -21,7 +20,7 @@ use crate::{
     },
     context::output_alias,
     control::ClientRequest,
-    error::ErrorCode,
+    error::{ErrorCode, Refusal},
 };
 
 /// The relevant id that stands for no position or no recording.

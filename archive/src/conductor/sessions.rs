@@ -19,7 +19,6 @@ use taranis_transport::{
 use super::{
     counters::session_counter,
     owner::refusal_reason,
-    refusal::Refusal,
     remote_channels::{allowed_response, pinned},
     setup::ArchiveSettings,
     store::CatalogStore,
@@ -32,6 +31,7 @@ use crate::{
         control::{AuthConnectRequest, ChallengeResponse},
     },
     control::{ClientRequest, Connecting, ControlSession, channel},
+    error::Refusal,
     publication::PendingPublication,
 };
 

@@ -9,14 +9,13 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Image;
 
-use super::refusal::Refusal;
 use crate::{
     catalog::{
         Catalog, CatalogFile, Changes, Compaction, Mark, Recording, RefusedEdit, Room,
         file::CatalogWriteFailed, layout::FILE_NAME,
     },
     control::ClientRequest,
-    error::ErrorCode,
+    error::{ErrorCode, Refusal},
     io_failure::code_of,
 };
 

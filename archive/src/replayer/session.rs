@@ -21,7 +21,7 @@ use super::{Bound, ReplayAtomics, checksums::Checksums, verified::VerifiedReads}
 use crate::{
     catalog::Recording,
     checksum::Checksum,
-    error::ErrorCode,
+    error::Refusal,
     frame::HEADER,
     io_failure::failure_of,
     recorder::RecordingAtomics,
@@ -127,23 +127,9 @@ pub(crate) enum ReplayEnd {
     /// The replay was stopped, or its subscribers have gone.
     Abandoned,
     /// The archive failed, for example on a read error or corrupt data.
-    Failed { code: ErrorCode, why: String },
+    Failed(String),
     /// The client asked for a wrong position or channel, or did not subscribe in time.
-    Refused { code: ErrorCode, why: String },
-}
-
-impl ReplayEnd {
-    pub(crate) fn refused(why: String) -> Self {
-        let code = ErrorCode::Generic;
-        Self::Refused { code, why }
-    }
-
-    pub(crate) fn failed(why: String) -> Self {
-        Self::Failed {
-            code: ErrorCode::Generic,
-            why,
-        }
-    }
+    Refused(Refusal),
 }
 
 impl Session for ReplaySession {
@@ -277,7 +263,7 @@ impl ReplaySession {
 
     fn unexpected_end(&self, offset: usize) -> ReplayEnd {
         let position = place_of(&self.recording, self.position, offset);
-        ReplayEnd::failed(format!(
+        ReplayEnd::Failed(format!(
             "unexpected end of recording at position={position}"
         ))
     }
@@ -304,10 +290,10 @@ impl ReplaySession {
             return Err(ReplayEnd::Abandoned);
         }
         if now_ns > self.settings.connect_deadline_ns {
-            return Err(ReplayEnd::refused(format!(
+            return Err(ReplayEnd::Refused(Refusal::generic(format!(
                 "no connection established for replayChannel={}, replayStreamId={}",
                 self.settings.channel, self.settings.stream_id
-            )));
+            ))));
         }
         Ok(0)
     }
@@ -445,14 +431,14 @@ impl ReplaySession {
     ) -> Result<(), ReplayEnd> {
         let Outcome::File(token) = outcome else {
             let failure = failure_of(&outcome);
-            return Err(ReplayEnd::failed(match failure.kind() {
+            return Err(ReplayEnd::Failed(match failure.kind() {
                 ErrorKind::NotFound => "recording segment not found".to_owned(),
                 _ => format!("opening a segment: {failure}"),
             }));
         };
         let file = files
             .adopt(token)
-            .map_err(|full| ReplayEnd::failed(full.to_string()))?;
+            .map_err(|full| ReplayEnd::Failed(full.to_string()))?;
         self.segment = Segment::Open { base, file };
         Ok(())
     }
@@ -468,7 +454,7 @@ impl ReplaySession {
         self.end.take().map_or(Ok(()), Err)?;
         let Outcome::Moved(length) = completion.outcome else {
             let failure = failure_of(&completion.outcome);
-            return Err(ReplayEnd::failed(format!(
+            return Err(ReplayEnd::Failed(format!(
                 "reading segment base={base}: {failure}"
             )));
         };
@@ -525,7 +511,7 @@ impl ReplaySession {
         if let Some(checksums) = &mut self.checksums
             && let Some(wrong) = checksums.mismatch(first, filled, wanted)
         {
-            return Err(ReplayEnd::failed(format!(
+            return Err(ReplayEnd::Failed(format!(
                 "CRC checksum mismatch at position={}: recorded checksum={}, computed checksum={}",
                 place_of(&self.recording, self.position, wrong.offset),
                 wrong.recorded,
@@ -559,7 +545,7 @@ fn ignore_temporary(refused: Refused) -> Result<(), ReplayEnd> {
     match refused {
         Refused::Closed | Refused::NotConnected => Err(ReplayEnd::Abandoned),
         _ if refused.is_temporary() => Ok(()),
-        other => Err(ReplayEnd::failed(other.to_string())),
+        other => Err(ReplayEnd::Failed(other.to_string())),
     }
 }
 

@@ -101,7 +101,7 @@ impl VerifiedReads {
         let Poll::Ready(read) = reader.poll(cycle) else {
             return Ok(None);
         };
-        read.map_err(|failure| ReplayEnd::failed(format!("opening a segment: {failure}")))?;
+        read.map_err(|failure| ReplayEnd::Failed(format!("opening a segment: {failure}")))?;
         self.is_reading = false;
         let (range, damage, now_ns) = (reader.range(), reader.first_damage(), cycle.now.mono_ns);
         words.set_damage(damage.as_ref().map(|it| it.start));
@@ -115,7 +115,7 @@ impl VerifiedReads {
         self.blocked.take_if(|(at, _)| *at != damage.start);
         let (_, since_ns) = *self.blocked.get_or_insert((damage.start, now_ns));
         if now_ns - since_ns > self.repair_timeout_ns {
-            return Err(ReplayEnd::failed(sums::describe(
+            return Err(ReplayEnd::Failed(sums::describe(
                 &self.directory,
                 reader.segment(),
                 &damage,

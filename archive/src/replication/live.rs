@@ -5,9 +5,10 @@ use taranis_transport::client::{Pending, Subscription};
 
 use super::{
     order::ReplicationOrder,
-    session::{CopyParams, Failure, ImageProgress, LocalRecording, Replicating},
+    session::{CopyParams, ImageProgress, LocalRecording, Replicating, failure},
     steps::{Connected, SourceReplay, Step, late},
 };
+use crate::error::Refusal;
 
 /// The maximum number of bytes by which the source may lead when the live destination is added. A
 /// quarter of the term length applies if that is smaller.
@@ -29,7 +30,7 @@ impl Destinations {
         &mut self,
         subscription: &Subscription,
         destination: &str,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Refusal> {
         if self.replay.is_none() {
             self.add(subscription, destination)?;
             self.replay = Some(destination.to_owned());
@@ -38,7 +39,7 @@ impl Destinations {
     }
 
     /// Polls for the driver's responses to added destinations, and fails if one was rejected.
-    pub(super) fn poll(&mut self) -> Result<(), Failure> {
+    pub(super) fn poll(&mut self) -> Result<(), Refusal> {
         let mut refused = None;
         self.pending.retain_mut(|pending| match pending.poll() {
             Ok(answer) => answer.is_none(),
@@ -47,20 +48,20 @@ impl Destinations {
                 false
             }
         });
-        refused.map_or(Ok(()), |error| Err(Failure::error(error)))
+        refused.map_or(Ok(()), |error| Err(failure(error)))
     }
 
-    fn add(&mut self, subscription: &Subscription, destination: &str) -> Result<(), Failure> {
+    fn add(&mut self, subscription: &Subscription, destination: &str) -> Result<(), Refusal> {
         let pending = subscription.async_add_destination(destination);
-        self.pending.push(pending.map_err(Failure::error)?);
+        self.pending.push(pending.map_err(failure)?);
         Ok(())
     }
 
     /// Removes the replay destination, without waiting for the driver's response.
-    fn remove_replay(&mut self, subscription: &Subscription) -> Result<(), Failure> {
+    fn remove_replay(&mut self, subscription: &Subscription) -> Result<(), Refusal> {
         if let Some(destination) = self.replay.take() {
             let pending = subscription.async_remove_destination(&destination);
-            drop(pending.map_err(Failure::error)?);
+            drop(pending.map_err(failure)?);
         }
         Ok(())
     }
@@ -72,7 +73,7 @@ impl Connected {
         &mut self,
         order: &ReplicationOrder,
         is_late: bool,
-    ) -> Result<Replicating, Failure> {
+    ) -> Result<Replicating, Refusal> {
         let id = order.src_recording_id;
         self.outstanding = self.source.ask(|session| session.recording_position(id))?;
         let words = "failed to send recording position request";
@@ -85,7 +86,7 @@ impl Connected {
         copying: CopyParams,
         correlation_id: i64,
         is_late: bool,
-    ) -> Result<Replicating, Failure> {
+    ) -> Result<Replicating, Refusal> {
         let Some(position) = self.source.answer(correlation_id)? else {
             return late(0, is_late, "failed to get recording position");
         };
@@ -99,7 +100,7 @@ impl Connected {
         replay: SourceReplay,
         live: i64,
         image: Option<ImageProgress>,
-    ) -> Result<Replicating, Failure> {
+    ) -> Result<Replicating, Refusal> {
         let image = image.ok_or_else(closed)?;
         if image.position >= live {
             self.enter(Step::Joining {
@@ -123,7 +124,7 @@ impl Connected {
         correlation_id: i64,
         local: LocalRecording<'_>,
         is_late: bool,
-    ) -> Result<Replicating, Failure> {
+    ) -> Result<Replicating, Refusal> {
         let answer = self.source.answer(correlation_id)?;
         let image = local.image.ok_or_else(closed)?;
         let Step::Joining {
@@ -166,14 +167,14 @@ impl Connected {
 }
 
 /// Returns the source's recorded position, or fails if it is −1, which means not active.
-fn active(position: i64) -> Result<i64, Failure> {
+fn active(position: i64) -> Result<i64, Refusal> {
     if position < 0 {
         let words = "cannot live merge without active source recording";
-        return Err(Failure::error(words));
+        return Err(failure(words));
     }
     Ok(position)
 }
 
-fn closed() -> Failure {
-    Failure::error("replication image closed unexpectedly")
+fn closed() -> Refusal {
+    failure("replication image closed unexpectedly")
 }

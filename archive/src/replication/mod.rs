@@ -25,5 +25,5 @@ mod steps;
 pub(crate) use order::ReplicationOrder;
 pub(crate) use overlap::{Overlap, OverlapRead};
 pub(crate) use session::{
-    CopyParams, Failure, ImageProgress, LocalRecording, Replicating, ReplicationSession,
+    CopyParams, ImageProgress, LocalRecording, Replicating, ReplicationSession,
 };

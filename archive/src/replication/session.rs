@@ -12,7 +12,7 @@ use super::{
 use crate::{
     catalog::{Mark, Recording},
     client::{ArchiveError, Connect},
-    error::ErrorCode,
+    error::{ErrorCode, Refusal},
 };
 
 /// The state machine of one replication. It never blocks, and each step has a timeout.
@@ -102,37 +102,22 @@ pub(crate) enum Replicating {
     Ended {
         synced: Option<i64>,
     },
-    Failed(Failure),
 }
 
-/// The reason why a replication failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
-    pub(crate) code: ErrorCode,
-    pub(crate) words: String,
+/// Creates a generic error in the format of Aeron's exception messages.
+pub(super) fn failure(problem: impl std::fmt::Display) -> Refusal {
+    Refusal::generic(format!("ERROR - {problem}"))
 }
 
-impl Failure {
-    /// Creates a generic error in the format of Aeron's exception messages.
-    pub(super) fn error(problem: impl std::fmt::Display) -> Self {
-        Self {
-            code: ErrorCode::Generic,
-            words: format!("ERROR - {problem}"),
+fn connection_failure(error: &ArchiveError) -> Refusal {
+    let words = match error {
+        ArchiveError::Challenged => {
+            "Replication does not support challenge/response authentication".to_owned()
         }
-    }
-
-    fn connecting(error: &ArchiveError) -> Self {
-        let words = match error {
-            ArchiveError::Challenged => {
-                "Replication does not support challenge/response authentication".to_owned()
-            }
-            other => other.to_string(),
-        };
-        Self {
-            code: ErrorCode::ReplicationConnectionFailure,
-            words: format!("Replication connection failed=ERROR - {words}"),
-        }
-    }
+        other => other.to_string(),
+    };
+    let words = format!("Replication connection failed=ERROR - {words}");
+    Refusal::new(ErrorCode::ReplicationConnectionFailure, words)
 }
 
 impl ReplicationSession {
@@ -200,45 +185,38 @@ impl ReplicationSession {
         aeron: &Aeron,
         now: Now,
         local: LocalRecording<'_>,
-    ) -> Replicating {
+    ) -> Result<Replicating, Refusal> {
         if self.is_aborted {
-            return Replicating::Ended { synced: None };
+            return Ok(Replicating::Ended { synced: None });
         }
         if local.synced_at.is_some() || self.subscription_id().is_some() && local.is_gone {
             let synced = local.synced_at.or_else(|| self.synced(local.image));
-            return Replicating::Ended { synced };
+            return Ok(Replicating::Ended { synced });
         }
-        let before_ns = self.since_ns;
         let turned = match &mut self.state {
             State::Connecting(connect) => match connect.poll(aeron, now) {
-                Ok(None) => Ok(Replicating::Worked(0)),
+                Ok(None) => Replicating::Worked(0),
                 Ok(Some(session)) => {
                     let source = Source::new(session, now.mono_ns);
                     self.state = State::Connected(Box::new(Connected::new(source)));
-                    self.since_ns = now.mono_ns;
-                    Ok(Replicating::Worked(1))
+                    Replicating::Worked(1)
                 }
-                Err(error) => Err(Failure::connecting(&error)),
+                Err(error) => return Err(connection_failure(&error)),
             },
             State::Connected(connected) => {
-                let is_late = now.mono_ns >= before_ns.saturating_add(self.order.timeout_ns);
-                match connected.turn(&self.order, local, is_late) {
-                    Ok(Replicating::Worked(done)) => connected
-                        .listen(now.mono_ns)
-                        .map(|()| Replicating::Worked(done)),
-                    turned => turned,
+                let is_late = now.mono_ns >= self.since_ns.saturating_add(self.order.timeout_ns);
+                let turned = connected.turn(&self.order, local, is_late)?;
+                if matches!(turned, Replicating::Worked(_)) {
+                    connected.listen(now.mono_ns)?;
                 }
+                turned
             }
-            State::Done => Ok(Replicating::Ended { synced: None }),
+            State::Done => Replicating::Ended { synced: None },
         };
-        match turned {
-            Ok(Replicating::Worked(done)) if done > 0 => {
-                self.since_ns = now.mono_ns;
-                Replicating::Worked(done)
-            }
-            Ok(turned) => turned,
-            Err(failure) => Replicating::Failed(failure),
+        if matches!(turned, Replicating::Worked(1..)) {
+            self.since_ns = now.mono_ns;
         }
+        Ok(turned)
     }
 
     /// Closes the session with the source archive, and stops its replay unless `is_finished`.

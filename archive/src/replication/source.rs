@@ -2,11 +2,12 @@
 
 use taranis_transport::client::Refused;
 
-use super::session::Failure;
+use super::session::failure;
 use crate::{
     catalog::Recording,
     client::{ArchiveError, Incoming, Replay, Response, ResponseRoute, Session},
     codecs::ControlResponseCode,
+    error::Refusal,
 };
 
 /// The interval between polls for the source's errors while no request is outstanding.
@@ -45,11 +46,11 @@ impl Source {
     pub(super) fn ask(
         &mut self,
         request: impl FnOnce(&mut Session) -> Result<i64, ArchiveError>,
-    ) -> Result<SentRequestId, Failure> {
+    ) -> Result<SentRequestId, Refusal> {
         match request(&mut self.session) {
             Ok(correlation_id) => Ok(Some(correlation_id)),
             Err(ArchiveError::Send { cause, .. }) if is_worth_another_try(cause) => Ok(None),
-            Err(error) => Err(Failure::error(error)),
+            Err(error) => Err(failure(error)),
         }
     }
 
@@ -60,19 +61,19 @@ impl Source {
         subscription_id: i64,
         replay: &Replay<'_>,
         file_io_max_length: Option<i32>,
-    ) -> Result<SentRequestId, Failure> {
+    ) -> Result<SentRequestId, Refusal> {
         self.poll_responses(|_| {})?;
         let route = self
             .route
             .get_or_insert_with(|| ResponseRoute::to(subscription_id));
         route
             .poll(&mut self.session, replay, file_io_max_length)
-            .map_err(Failure::error)
+            .map_err(failure)
     }
 
     /// Polls for a successful response, and returns its relevant id. Any error response is a
     /// failure.
-    pub(super) fn answer(&mut self, correlation_id: i64) -> Result<Option<i64>, Failure> {
+    pub(super) fn answer(&mut self, correlation_id: i64) -> Result<Option<i64>, Refusal> {
         let mut answer = None;
         self.poll_responses(|response| {
             if response.correlation_id == correlation_id && response.code == ControlResponseCode::Ok
@@ -84,7 +85,7 @@ impl Source {
     }
 
     /// Polls for the response to a request for one recording's descriptor.
-    pub(super) fn described(&mut self, correlation_id: i64) -> Result<DescriptorResponse, Failure> {
+    pub(super) fn described(&mut self, correlation_id: i64) -> Result<DescriptorResponse, Refusal> {
         let mut described = None;
         let mut refused = None;
         let polled = self.poll(|incoming| match incoming {
@@ -101,7 +102,7 @@ impl Source {
         })?;
         match (described, refused) {
             (Some(Ok(recording)), _) => Ok(DescriptorResponse::Recording(recording)),
-            (Some(Err(problem)), _) => Err(Failure::error(format!(
+            (Some(Err(problem)), _) => Err(failure(format!(
                 "the source recording has an invalid descriptor: {problem}"
             ))),
             (None, Some(response)) if response.code == ControlResponseCode::RecordingUnknown => {
@@ -110,7 +111,7 @@ impl Source {
             (None, Some(response)) if response.code == ControlResponseCode::Error => {
                 let words = &response.message;
                 let words = format!("response for correlationId={correlation_id}, error: {words}");
-                Err(Failure::error(words))
+                Err(failure(words))
             }
             (None, _) => Ok(DescriptorResponse::Nothing(polled)),
         }
@@ -118,19 +119,19 @@ impl Source {
 
     /// Periodically polls for errors while no request is outstanding. Any error ends the
     /// replication.
-    pub(super) fn listen(&mut self, now_ns: i64) -> Result<(), Failure> {
+    pub(super) fn listen(&mut self, now_ns: i64) -> Result<(), Refusal> {
         if now_ns <= self.listened_ns + LISTEN_NS {
             return Ok(());
         }
         self.listened_ns = now_ns;
         if !self.session.is_response_connected() {
-            return Err(Failure::error("not connected"));
+            return Err(failure("not connected"));
         }
         self.poll_responses(|_| {})
     }
 
     /// Passes the responses that are not errors to `handler`, and fails with the first error.
-    fn poll_responses(&mut self, mut handler: impl FnMut(&Response)) -> Result<(), Failure> {
+    fn poll_responses(&mut self, mut handler: impl FnMut(&Response)) -> Result<(), Refusal> {
         let mut refused: Option<Response> = None;
         self.poll(|incoming| match incoming {
             Incoming::Response(response) if response.code == ControlResponseCode::Error => {
@@ -139,7 +140,7 @@ impl Source {
             Incoming::Response(response) => handler(&response),
             Incoming::Descriptor(_) | Incoming::Signal(_) | Incoming::Challenged => {}
         })?;
-        refused.map_or(Ok(()), |response| Err(Failure::error(response.message)))
+        refused.map_or(Ok(()), |response| Err(failure(response.message)))
     }
 
     /// Stops the given replay and closes the session. Send failures are ignored, because the source
@@ -151,14 +152,14 @@ impl Source {
         self.session.close();
     }
 
-    fn poll(&mut self, mut handler: impl FnMut(Incoming<'_>)) -> Result<usize, Failure> {
+    fn poll(&mut self, mut handler: impl FnMut(Incoming<'_>)) -> Result<usize, Refusal> {
         let polled = self.session.poll(|incoming| {
             if let Some(route) = &mut self.route {
                 route.on_incoming(&incoming);
             }
             handler(incoming);
         });
-        polled.map_err(Failure::error)
+        polled.map_err(failure)
     }
 }
 

@@ -5,10 +5,14 @@ use taranis_transport::client::Subscription;
 use super::{
     live::Destinations,
     order::ReplicationOrder,
-    session::{CopyParams, Failure, ImageProgress, LocalRecording, Replicating},
+    session::{CopyParams, ImageProgress, LocalRecording, Replicating, failure},
     source::{DescriptorResponse, Source},
 };
-use crate::{catalog::Mark, client::Replay, error::ErrorCode};
+use crate::{
+    catalog::Mark,
+    client::Replay,
+    error::{ErrorCode, Refusal},
+};
 
 /// The state of a replication that has connected to its source archive.
 #[derive(Debug)]
@@ -137,7 +141,7 @@ impl Connected {
         order: &ReplicationOrder,
         local: LocalRecording<'_>,
         is_late: bool,
-    ) -> Result<Replicating, Failure> {
+    ) -> Result<Replicating, Refusal> {
         self.destinations.poll()?;
         match (self.step, self.outstanding) {
             (Step::Describing, _) => self.describe(order, is_late),
@@ -158,7 +162,7 @@ impl Connected {
             (Step::Positioning { copying }, Some(id)) => self.await_position(copying, id, is_late),
             (Step::Extending { copying, live }, _) => {
                 let channel = order.recording_channel(copying.session_id);
-                let channel = channel.map_err(Failure::error)?;
+                let channel = channel.map_err(failure)?;
                 Ok(Replicating::Extend {
                     copying,
                     live,
@@ -179,7 +183,7 @@ impl Connected {
     }
 
     /// Polls for errors from the source, unless a request is outstanding.
-    pub(super) fn listen(&mut self, now_ns: i64) -> Result<(), Failure> {
+    pub(super) fn listen(&mut self, now_ns: i64) -> Result<(), Refusal> {
         if self.outstanding.is_some() {
             return Ok(());
         }
@@ -190,7 +194,7 @@ impl Connected {
         &mut self,
         order: &ReplicationOrder,
         is_late: bool,
-    ) -> Result<Replicating, Failure> {
+    ) -> Result<Replicating, Refusal> {
         let id = order.src_recording_id;
         let Some(correlation_id) = self.outstanding else {
             self.outstanding = self.source.ask(|session| session.list_recording(id))?;
@@ -202,10 +206,10 @@ impl Connected {
                 let words = "failed to fetch remote recording descriptor";
                 late(0, is_late && polled == 0, words)
             }
-            DescriptorResponse::Unknown => Err(Failure {
-                code: ErrorCode::UnknownRecording,
-                words: format!("unknown src recording id {id}"),
-            }),
+            DescriptorResponse::Unknown => Err(Refusal::new(
+                ErrorCode::UnknownRecording,
+                format!("unknown src recording id {id}"),
+            )),
             DescriptorResponse::Recording(recording) => Ok(Replicating::Found(recording)),
         }
     }
@@ -217,14 +221,14 @@ impl Connected {
         to: i64,
         local: LocalRecording<'_>,
         is_late: bool,
-    ) -> Result<Replicating, Failure> {
+    ) -> Result<Replicating, Refusal> {
         let Some(bound) = self.bound(order, local.subscription)? else {
             let channel = channel_of(local.subscription);
             let words = format_args!("failed to resolve subscription endpoint: channel={channel}");
             return late(0, is_late, words);
         };
         let channel = order.replay_channel(&bound, copying.session_id);
-        let channel = channel.map_err(Failure::error)?;
+        let channel = channel.map_err(failure)?;
         let length = order
             .stop_position
             .map_or(-1, |stop| stop.wrapping_sub(copying.position));
@@ -253,11 +257,11 @@ impl Connected {
         &mut self,
         order: &ReplicationOrder,
         subscription: Option<&Subscription>,
-    ) -> Result<Option<String>, Failure> {
+    ) -> Result<Option<String>, Refusal> {
         let Some(subscription) = subscription else {
             return Ok(None);
         };
-        if let Some(destination) = order.replay_destination().map_err(Failure::error)? {
+        if let Some(destination) = order.replay_destination().map_err(failure)? {
             self.destinations.add_replay(subscription, &destination)?;
         }
         Ok(subscription.local_socket_addresses().into_iter().next())
@@ -268,7 +272,7 @@ impl Connected {
         order: &ReplicationOrder,
         correlation_id: i64,
         is_late: bool,
-    ) -> Result<Replicating, Failure> {
+    ) -> Result<Replicating, Refusal> {
         let Some(id) = self.source.answer(correlation_id)? else {
             let channel = &order.channel;
             let words = format_args!("failed get acknowledgement of replay request to: {channel}");
@@ -287,7 +291,7 @@ impl Connected {
         live: Option<i64>,
         local: LocalRecording<'_>,
         is_late: bool,
-    ) -> Result<Replicating, Failure> {
+    ) -> Result<Replicating, Refusal> {
         // The low 32 bits of the replay's id are the session id of its stream.
         let session_id = replay.id as i32;
         if local
@@ -334,9 +338,9 @@ pub(super) fn late(
     done: usize,
     is_late: bool,
     words: impl std::fmt::Display,
-) -> Result<Replicating, Failure> {
+) -> Result<Replicating, Refusal> {
     if done == 0 && is_late {
-        return Err(Failure::error(words));
+        return Err(failure(words));
     }
     Ok(Replicating::Worked(done))
 }

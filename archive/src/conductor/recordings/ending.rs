@@ -12,7 +12,8 @@ use taranis_transport::client::Image;
 
 use crate::{
     catalog::{Mark, Stop},
-    conductor::{refusal::Refusal, services::Services},
+    conductor::services::Services,
+    error::Refusal,
     recorder::{ProgressSlot, RecordingSession, WriteFailed, write::OPENING},
     sums::SumWriter,
 };

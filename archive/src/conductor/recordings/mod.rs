@@ -16,7 +16,6 @@ use taranis_runtime::{
 use taranis_transport::{client::Image, driver::SendHold};
 
 use super::{
-    refusal::Refusal,
     segments::{Segments, removal::PreparedExtension},
     services::Services,
     store::Edit,
@@ -25,7 +24,7 @@ use crate::{
     catalog::{Extension, Mark, Recording, Room},
     codecs::RecordingSignal,
     control::ClientRequest,
-    error::ErrorCode,
+    error::{ErrorCode, Refusal},
     replication::Overlap,
     segment::Geometry,
     sums::Entry,

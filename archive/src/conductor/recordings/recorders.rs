@@ -18,8 +18,9 @@ use crate::{
         RecordingSignal,
         response::{RecordingProgress, RecordingStarted, RecordingStopped},
     },
-    conductor::{refusal::Refusal, services::Services, sessions::Sessions, store::CatalogStore},
+    conductor::{services::Services, sessions::Sessions, store::CatalogStore},
     control::ClientRequest,
+    error::Refusal,
     recorder::{
         Mapping, Progress, ProgressSlot, RecPosKey, RecordingAtomics, RecordingSession, Writer,
         WriterSettings, zeros::Zeroing,

@@ -10,9 +10,9 @@ use taranis_transport::{
 
 use crate::{
     codecs::SourceLocation,
-    conductor::{refusal::Refusal, sessions::Sessions},
+    conductor::sessions::Sessions,
     control::{ClientRequest, channel},
-    error::ErrorCode,
+    error::{ErrorCode, Refusal},
     replication::Overlap,
 };
 

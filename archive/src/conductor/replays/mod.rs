@@ -12,13 +12,11 @@ use taranis_runtime::{
 };
 use taranis_transport::client::ExclusivePublication;
 
-use super::{
-    recordings::recorders::Recorders, refusal::Refusal, services::Services, sessions::Sessions,
-};
+use super::{recordings::recorders::Recorders, services::Services, sessions::Sessions};
 use crate::{
     catalog::Recording,
     control::ClientRequest,
-    error::ErrorCode,
+    error::{ErrorCode, Refusal},
     frame_check::FrameCheck,
     publication::PendingPublication,
     replayer::{ReplayAtomics, ReplayEnd, ReplaySession, ReplaySettings, place_of},
@@ -127,17 +125,17 @@ impl Replay {
             let Some(verdict) = check.turn(cycle) else {
                 return Ok(None);
             };
-            if !verdict.map_err(ReplayEnd::failed)? {
+            if !verdict.map_err(ReplayEnd::Failed)? {
                 let position = place_of(&self.recording, self.words.position(), 0);
-                return Err(ReplayEnd::Refused {
-                    code: ErrorCode::InvalidPosition,
-                    why: format!("replayPosition={position} does not point to a valid frame"),
-                });
+                let words = format!("replayPosition={position} does not point to a valid frame");
+                let refusal = Refusal::new(ErrorCode::InvalidPosition, words);
+                return Err(ReplayEnd::Refused(refusal));
             }
         }
         let polled = preparing.publication.poll();
         polled.map_err(|error| {
-            ReplayEnd::refused(format!("failed to create replay publication: {error}"))
+            let words = format!("failed to create replay publication: {error}");
+            ReplayEnd::Refused(Refusal::generic(words))
         })
     }
 }
@@ -359,8 +357,13 @@ impl Replays {
         if let Some(check) = replay.check() {
             check.close(files);
         }
-        let has_failed = matches!(how, ReplayEnd::Failed { .. });
-        if let ReplayEnd::Failed { code, why } | ReplayEnd::Refused { code, why } = how {
+        let has_failed = matches!(how, ReplayEnd::Failed(_));
+        let refusal = match how {
+            ReplayEnd::Complete | ReplayEnd::Abandoned => None,
+            ReplayEnd::Failed(why) => Some(Refusal::generic(why)),
+            ReplayEnd::Refused(refusal) => Some(refusal),
+        };
+        if let Some(Refusal { code, words: why }) = refusal {
             let (id, recording_id) = (replay.id, replay.recording.id);
             let file = replay.recording.segment_of(replay.words.position());
             let words = format!(

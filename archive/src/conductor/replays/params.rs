@@ -5,10 +5,10 @@ use taranis_transport::uri::{ChannelUri, keys};
 use crate::{
     catalog::Recording,
     codecs::control::{BoundedReplayRequest, ReplayRequest},
-    conductor::{recordings::recorders::Recorders, refusal::Refusal, services::Services},
+    conductor::{recordings::recorders::Recorders, services::Services},
     context::is_snapshot,
     control::channel,
-    error::ErrorCode,
+    error::{ErrorCode, Refusal},
     replayer::{Bound, ReplaySettings},
 };
 

@@ -13,7 +13,7 @@ use super::params::ReplayParams;
 pub(crate) use crate::secret_rng::{Key, system_key};
 use crate::{
     codecs::ControlRequest,
-    conductor::refusal::Refusal,
+    error::Refusal,
     secret_rng::{SecretRng, seeded_key},
 };
 

@@ -9,8 +9,9 @@ use taranis_transport::log::{Places as _, frame::FRAME_ALIGNMENT};
 
 use crate::{
     catalog::Recording,
-    conductor::{refusal::Refusal, services::Services},
+    conductor::services::Services,
     control::ClientRequest,
+    error::Refusal,
     frame::{FrameHeader, HEADER},
     io_failure::failure_of,
     segment::{SegmentFiles, SegmentName},

@@ -21,10 +21,10 @@ use crate::{
         migration::{Move, SPENT_NOTE},
     },
     conductor::{
-        recordings::sealing::Sealer, refusal::Refusal, replays::Replays, services::Services,
-        store::CatalogStore,
+        recordings::sealing::Sealer, replays::Replays, services::Services, store::CatalogStore,
     },
     control::ClientRequest,
+    error::Refusal,
     io_failure::failure_of,
     recorder::UNSYNCED_SEGMENTS,
     segment::{SegmentFiles, SegmentName},

@@ -22,7 +22,6 @@ use taranis_transport::client::Image;
 use self::syncs::{Purpose, Syncs};
 use super::{
     recordings::{recorders::Recorders, sealing::Sealer, subscriptions::Subscriptions},
-    refusal::Refusal,
     replays::Replays,
     services::Services,
     store::CatalogStore,
@@ -31,7 +30,7 @@ use crate::{
     catalog::{Compaction, Recording, recover::run_tag},
     context::is_snapshot,
     control::ClientRequest,
-    error::ErrorCode,
+    error::{ErrorCode, Refusal},
 };
 use attachment::Attachments;
 use migration::{Migrations, still_active};

@@ -28,11 +28,9 @@ use crate::{
     catalog::{Mark, Recording},
     client::Signal,
     codecs::RecordingSignal,
-    conductor::{
-        recordings::sealing::Sealer, refusal::Refusal, services::Services, sessions::Sessions,
-        store::Edit,
-    },
+    conductor::{recordings::sealing::Sealer, services::Services, sessions::Sessions, store::Edit},
     control::ClientRequest,
+    error::Refusal,
     io_failure::failure_of,
     segment::SegmentName,
     sums::{self, Trim},

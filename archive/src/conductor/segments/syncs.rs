@@ -10,8 +10,9 @@ use taranis_runtime::{
 
 use crate::{
     catalog::{Mark, Recording, layout::FILE_NAME, recover::run_tag},
-    conductor::{refusal::Refusal, services::Services},
+    conductor::services::Services,
     control::ClientRequest,
+    error::Refusal,
     io_failure::failure_of,
     recorder::{UNSYNCED_SEGMENTS, ahead},
     segment::SegmentName,

@@ -8,10 +8,7 @@ use taranis_runtime::{
     io::{Completion, FileOps},
 };
 
-use crate::{
-    catalog::Recording, conductor::refusal::Refusal, control::ClientRequest,
-    frame_check::FrameCheck,
-};
+use crate::{catalog::Recording, control::ClientRequest, error::Refusal, frame_check::FrameCheck};
 
 /// A request to truncate a recording.
 #[derive(Debug)]
