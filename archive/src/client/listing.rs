@@ -4,7 +4,7 @@ use std::mem;
 
 use super::{
     ArchiveError, Incoming, Recording, Response, Session, name::RecordingName,
-    request_tracker::sent,
+    request_tracker::unless_busy,
 };
 use crate::codecs::ControlResponseCode;
 
@@ -39,7 +39,7 @@ impl Listing {
         recording_id: i64,
     ) -> Result<Option<Recording>, ArchiveError> {
         if self.correlation_id.is_none() {
-            self.correlation_id = sent(session.list_recording(recording_id))?;
+            self.correlation_id = unless_busy(session.list_recording(recording_id))?;
         }
         if self.recordings.is_empty() && self.end.is_none() {
             return Ok(None);
@@ -59,7 +59,7 @@ impl Listing {
         if self.correlation_id.is_none() {
             let (all, fragment) = ((from, i32::MAX), name.fragment());
             let request = session.list_recordings_for_uri(all, &fragment, name.stream_id());
-            self.correlation_id = sent(request)?;
+            self.correlation_id = unless_busy(request)?;
         }
         let Some(end) = self.end.take() else {
             return Ok(None);

@@ -42,6 +42,7 @@ pub use persistent::{
 pub use reader::{ReadError, RecordingReader};
 pub use replay_bounds::{ReplayFrom, ReplayLength};
 pub use request::{Replay, Replication, ReplicationOptions};
+pub use request_tracker::unless_busy;
 pub use route::ResponseRoute;
 pub use session::{Descriptor, Incoming, Response, Session, Signal};
 pub use subscriptions::RecordingSubscription;

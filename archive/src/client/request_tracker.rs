@@ -34,14 +34,17 @@ impl RequestTracker {
             return response.into_result().map(Some);
         }
         if self.correlation_id.is_none() {
-            self.correlation_id = sent(request())?;
+            self.correlation_id = unless_busy(request())?;
         }
         Ok(None)
     }
 }
 
 /// Returns the correlation id of a sent request, or `None` if the offer should be retried.
-pub(super) fn sent(offered: Result<i64, ArchiveError>) -> Result<Option<i64>, ArchiveError> {
+///
+/// # Errors
+/// Any error other than a temporary refusal of the control stream.
+pub fn unless_busy(offered: Result<i64, ArchiveError>) -> Result<Option<i64>, ArchiveError> {
     match offered {
         Err(ArchiveError::Send { cause, .. }) if cause.is_temporary() => Ok(None),
         offered => offered.map(Some),

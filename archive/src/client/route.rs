@@ -10,7 +10,7 @@ use taranis_transport::{
 use super::{
     error::ArchiveError,
     request::Replay,
-    request_tracker::{RequestTracker, sent},
+    request_tracker::{RequestTracker, unless_busy},
     session::{Incoming, Session},
 };
 use crate::publication::PendingPublication;
@@ -80,7 +80,7 @@ impl ResponseRoute {
         mem::swap(publication, &mut session.publication);
         let offered = session.replay_with_token(replay, file_io_max_length, token);
         mem::swap(publication, &mut session.publication);
-        sent(offered)
+        unless_busy(offered)
     }
 
     fn add_publication(&self, session: &Session) -> Result<PendingPublication, ArchiveError> {

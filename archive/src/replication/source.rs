@@ -1,11 +1,9 @@
 //! A replication's control session with the source archive.
 
-use taranis_transport::client::Refused;
-
 use super::session::failure;
 use crate::{
     catalog::Recording,
-    client::{ArchiveError, Incoming, Replay, Response, ResponseRoute, Session},
+    client::{ArchiveError, Incoming, Replay, Response, ResponseRoute, Session, unless_busy},
     codecs::ControlResponseCode,
     error::Refusal,
 };
@@ -47,11 +45,7 @@ impl Source {
         &mut self,
         request: impl FnOnce(&mut Session) -> Result<i64, ArchiveError>,
     ) -> Result<SentRequestId, Refusal> {
-        match request(&mut self.session) {
-            Ok(correlation_id) => Ok(Some(correlation_id)),
-            Err(ArchiveError::Send { cause, .. }) if is_worth_another_try(cause) => Ok(None),
-            Err(error) => Err(failure(error)),
-        }
+        unless_busy(request(&mut self.session)).map_err(failure)
     }
 
     /// Requests a replay to a subscription on a response channel. Returns `None` until the request
@@ -161,8 +155,4 @@ impl Source {
         });
         polled.map_err(failure)
     }
-}
-
-fn is_worth_another_try(cause: Refused) -> bool {
-    cause.is_temporary() || cause == Refused::NotConnected
 }

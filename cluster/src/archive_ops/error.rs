@@ -49,11 +49,3 @@ impl From<UriError> for ArchiveOpError {
         Self::Channel(error)
     }
 }
-
-/// Returns the correlation id of a request, or `None` if sending it must be retried.
-pub(super) fn unless_busy(sent: Result<i64, ArchiveError>) -> Result<Option<i64>, ArchiveError> {
-    match sent {
-        Err(ArchiveError::Send { cause, .. }) if cause.is_temporary() => Ok(None),
-        sent => sent.map(Some),
-    }
-}

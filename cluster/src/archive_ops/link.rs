@@ -4,7 +4,9 @@
 use std::{collections::VecDeque, task::Poll};
 
 use taranis_archive::{
-    client::{ArchiveError, Incoming, Replay, Response, ResponseRoute, Session, Signal},
+    client::{
+        ArchiveError, Incoming, Replay, Response, ResponseRoute, Session, Signal, unless_busy,
+    },
     codecs::ControlResponseCode,
     recorder::UNSYNCED_SEGMENTS,
     segment::Geometry,
@@ -13,7 +15,7 @@ use taranis_runtime::retry_backoff::RetryBackoff;
 use taranis_transport::log::Shape;
 
 use super::{
-    error::{ArchiveOpError, unless_busy},
+    error::ArchiveOpError,
     orders::{Order, Orders},
     replication::ArchiveRoutes,
 };

@@ -8,9 +8,7 @@
 
 use std::sync::{Arc, Weak};
 
-use taranis_archive::client::{ArchiveError, Response, Session};
-
-use super::error::unless_busy;
+use taranis_archive::client::{ArchiveError, Response, Session, unless_busy};
 
 /// The kind of operation that an archive can start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

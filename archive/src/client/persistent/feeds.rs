@@ -8,7 +8,7 @@ use taranis_transport::{
 use super::PersistentContext;
 use crate::client::{
     ArchiveError, Incoming, Replay, Response, ResponseRoute, Session,
-    request_tracker::{RequestTracker, sent},
+    request_tracker::{RequestTracker, unless_busy},
 };
 
 /// A subscription and one of its images.
@@ -184,7 +184,7 @@ impl ReplayFeed {
                 .route
                 .get_or_insert_with(|| ResponseRoute::to(to.registration_id()))
                 .poll(session, &replay, None),
-            None => sent(session.replay(&replay)),
+            None => unless_busy(session.replay(&replay)),
         }
     }
 

@@ -2,7 +2,7 @@
 //! complete.
 
 use taranis_archive::{
-    client::{Connect, Incoming, Response, Session},
+    client::{Connect, Incoming, Response, Session, unless_busy},
     codecs::SourceLocation,
     recorder::RecPos,
 };
@@ -13,7 +13,7 @@ use taranis_transport::{
 };
 
 use super::{Owner, TIMEOUT_NS, error::SnapshotError};
-use crate::archive_ops::{error::unless_busy, login::ArchiveLogin};
+use crate::archive_ops::login::ArchiveLogin;
 
 /// A snapshot publication that the archive records. Call `poll` until it returns `true`, `offer`
 /// the snapshot's messages ("pieces"), and then call `recorded` until it returns the recording id.

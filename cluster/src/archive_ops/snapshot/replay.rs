@@ -1,7 +1,7 @@
 //! Reads a snapshot's messages back from the archive through a replay, or from its files.
 
 use taranis_archive::{
-    client::{Connect, Incoming, RecordingReader, Session},
+    client::{Connect, Incoming, RecordingReader, Session, unless_busy},
     codecs::ControlResponseCode,
 };
 use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff, running_clock::RunningClock};
@@ -15,7 +15,7 @@ use super::{
     record::wait,
     replaying::{Replayed, Replaying},
 };
-use crate::archive_ops::{error::unless_busy, link::END_BACKOFF, login::ArchiveLogin};
+use crate::archive_ops::{link::END_BACKOFF, login::ArchiveLogin};
 
 /// A reader of a snapshot's messages ("pieces"), in order. Call `poll` until it returns `true`, and
 /// then `next` for each piece.

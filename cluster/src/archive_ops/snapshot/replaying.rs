@@ -3,10 +3,7 @@
 
 use std::ops::Range;
 
-use taranis_archive::{
-    client::ArchiveError,
-    client::{Replay, Session},
-};
+use taranis_archive::client::{ArchiveError, Replay, Session, unless_busy};
 use taranis_transport::{
     client::{Aeron, Image, ImageHandlers, Pending, Subscription},
     uri::ChannelUri,
@@ -17,7 +14,6 @@ use super::{
     error::SnapshotError,
     record::{SessionGuard, poll_response},
 };
-use crate::archive_ops::error::unless_busy;
 
 /// A pending replay. Poll it until it returns the image.
 #[derive(Debug)]
