@@ -237,7 +237,6 @@ impl Replication {
             }
             Replicating::Extend {
                 mut copying,
-                live,
                 channel,
             } => {
                 let stream = RecordedStream {
@@ -253,7 +252,7 @@ impl Replication {
                     copying.position = overlap.begin().unwrap_or(copying.position);
                     recordings.expect_overlap(id, overlap);
                 }
-                self.session.extended((copying, live), id, services.now);
+                self.session.extended(copying, id, services.now);
             }
             // The recording continues from the live stream, so its subscription stays.
             Replicating::Merged { position } => {

@@ -5,8 +5,8 @@ use taranis_transport::client::{Pending, Subscription};
 
 use super::{
     order::ReplicationOrder,
-    session::{CopyParams, ImageProgress, LocalRecording, Replicating, failure},
-    steps::{Connected, SourceReplay, Step, late},
+    session::{ImageProgress, LocalRecording, Replicating, failure},
+    steps::{Connected, Step, late},
 };
 use crate::error::Refusal;
 
@@ -83,28 +83,25 @@ impl Connected {
     /// Waits for the source's recorded position, before the replay of a live merge starts.
     pub(super) fn await_position(
         &mut self,
-        copying: CopyParams,
         correlation_id: i64,
         is_late: bool,
     ) -> Result<Replicating, Refusal> {
         let Some(position) = self.source.answer(correlation_id)? else {
             return late(0, is_late, "failed to get recording position");
         };
-        let live = Some(active(position)?);
-        self.enter(Step::Extending { copying, live });
+        self.live = Some(active(position)?);
+        self.enter(Step::Extending);
         Ok(Replicating::Worked(1))
     }
 
     pub(super) fn catch_up(
         &mut self,
-        replay: SourceReplay,
         live: i64,
         image: Option<ImageProgress>,
     ) -> Result<Replicating, Refusal> {
         let image = image.ok_or_else(closed)?;
         if image.position >= live {
             self.enter(Step::Joining {
-                replay,
                 is_added: false,
                 attempts_left: ATTEMPTS,
             });
@@ -130,7 +127,6 @@ impl Connected {
         let Step::Joining {
             is_added,
             attempts_left,
-            ..
         } = &mut self.step
         else {
             return Ok(Replicating::Worked(0));

@@ -90,8 +90,6 @@ pub(crate) enum Replicating {
     /// [`ReplicationSession::extended`].
     Extend {
         copying: CopyParams,
-        /// The source's recorded position, for a live merge.
-        live: Option<i64>,
         channel: String,
     },
     /// The live stream now feeds the recording. The replication ends, and the recording continues.
@@ -148,35 +146,33 @@ impl ReplicationSession {
 
     /// Returns the id of the local recording subscription, once it has been requested.
     pub(crate) fn subscription_id(&self) -> Option<i64> {
-        self.step()?.subscription_id()
+        self.connected()?.subscription_id
     }
 
     /// Returns the id of the destination recording, whether it was requested or newly created.
     pub(crate) fn dst_recording_id(&self) -> Option<i64> {
-        self.step()
-            .and_then(Step::copying)
+        self.connected()
+            .and_then(|it| it.copying)
             .map(|copying| copying.dst_recording_id)
             .or(self.order.dst_recording_id)
     }
 
     /// Returns the catalog write that must complete before the replication's next step.
     pub(crate) fn mark(&self) -> Option<Mark> {
-        self.step()?.mark()
+        match self.connected()?.step {
+            Step::DestinationPrepared(known) => Some(known),
+            _ => None,
+        }
     }
 
     /// Notifies the replication that its destination is in the in-memory catalog.
     pub(crate) fn destination_prepared(&mut self, copying: CopyParams, known: Mark, now: Now) {
-        self.enter(Step::DestinationPrepared { copying, known }, now);
+        self.enter(Step::DestinationPrepared(known), copying, None, now);
     }
 
     /// Notifies the replication that the subscription `to` now records into the destination.
-    pub(crate) fn extended(
-        &mut self,
-        (copying, live): (CopyParams, Option<i64>),
-        to: i64,
-        now: Now,
-    ) {
-        self.enter(Step::Replaying { copying, live, to }, now);
+    pub(crate) fn extended(&mut self, copying: CopyParams, to: i64, now: Now) {
+        self.enter(Step::Replaying, copying, Some(to), now);
     }
 
     /// Runs one duty cycle.
@@ -223,28 +219,29 @@ impl ReplicationSession {
     pub(crate) fn close(&mut self, is_finished: bool) {
         let state = std::mem::replace(&mut self.state, State::Done);
         if let State::Connected(connected) = state {
-            let Connected { source, step, .. } = *connected;
-            source.close(step.replay_id().filter(|_| !is_finished));
+            let unfinished = connected.replay_id.filter(|_| !is_finished);
+            connected.source.close(unfinished);
         }
     }
 
-    fn step(&self) -> Option<Step> {
+    fn connected(&self) -> Option<&Connected> {
         match &self.state {
-            State::Connected(connected) => Some(connected.step),
+            State::Connected(connected) => Some(connected),
             State::Connecting(_) | State::Done => None,
         }
     }
 
-    fn enter(&mut self, step: Step, now: Now) {
+    fn enter(&mut self, step: Step, copying: CopyParams, to: Option<i64>, now: Now) {
         if let State::Connected(connected) = &mut self.state {
             connected.enter(step);
+            (connected.copying, connected.subscription_id) = (Some(copying), to);
             self.since_ns = now.mono_ns;
         }
     }
 
     /// Returns the recorded position if the copy has caught up with a stopped source.
     fn synced(&self, image: Option<ImageProgress>) -> Option<i64> {
-        self.step()?.copying()?.synced(image?)
+        self.connected()?.copying?.synced(image?)
     }
 }
 

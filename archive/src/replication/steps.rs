@@ -22,104 +22,40 @@ pub(super) struct Connected {
     /// The correlation id of the step's request, while its response is outstanding.
     pub(super) outstanding: Option<i64>,
     pub(super) destinations: Destinations,
+    /// The parameters of the copy, once its destination is in the catalog.
+    pub(super) copying: Option<CopyParams>,
+    /// The source's recorded position before the replay of a live merge.
+    pub(super) live: Option<i64>,
+    /// The id of the recording subscription, once it has been requested.
+    pub(super) subscription_id: Option<i64>,
+    /// The id of the replay that is running in the source archive.
+    pub(super) replay_id: Option<i64>,
 }
 
-/// A replay that is running in the source archive, to the recording subscription with the id `to`.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct SourceReplay {
-    id: i64,
-    copying: CopyParams,
-    to: i64,
-}
-
-/// The current step of a replication. `to` is the id of the recording subscription.
+/// The current step of a replication.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     /// Requesting the recording's descriptor from the source.
     Describing,
     /// Waiting for the destination to be in the catalog file, before any client learns of it.
-    DestinationPrepared {
-        copying: CopyParams,
-        known: Mark,
-    },
+    DestinationPrepared(Mark),
     /// Requesting the source's recorded position, before a live merge.
-    Positioning {
-        copying: CopyParams,
-    },
-    /// Extending the destination. `live` is the source's recorded position, for a live merge.
-    Extending {
-        copying: CopyParams,
-        live: Option<i64>,
-    },
+    Positioning,
+    /// Extending the destination.
+    Extending,
     /// Requesting a replay from the source, once the local endpoint is known.
-    Replaying {
-        copying: CopyParams,
-        live: Option<i64>,
-        to: i64,
-    },
+    Replaying,
     AwaitingImage {
-        replay: SourceReplay,
-        live: Option<i64>,
+        session_id: i32,
     },
-    Replicating {
-        replay: SourceReplay,
-    },
+    Replicating,
     /// Waiting for the copy to reach the position that the source reported.
-    CatchingUp {
-        replay: SourceReplay,
-        live: i64,
-    },
+    CatchingUp(i64),
     /// Joining the live stream, while repeatedly querying the source's recorded position.
     Joining {
-        replay: SourceReplay,
         is_added: bool,
         attempts_left: u8,
     },
-}
-
-impl Step {
-    pub(super) fn copying(self) -> Option<CopyParams> {
-        match self {
-            Self::DestinationPrepared { copying, .. }
-            | Self::Positioning { copying }
-            | Self::Extending { copying, .. }
-            | Self::Replaying { copying, .. } => Some(copying),
-            _ => self.replay().map(|replay| replay.copying),
-        }
-    }
-
-    pub(super) fn subscription_id(self) -> Option<i64> {
-        match self {
-            Self::Replaying { to, .. } => Some(to),
-            _ => self.replay().map(|replay| replay.to),
-        }
-    }
-
-    /// Returns the id of the replay that is running in the source archive.
-    pub(super) fn replay_id(self) -> Option<i64> {
-        self.replay().map(|replay| replay.id)
-    }
-
-    fn replay(self) -> Option<SourceReplay> {
-        match self {
-            Self::Describing
-            | Self::DestinationPrepared { .. }
-            | Self::Positioning { .. }
-            | Self::Extending { .. }
-            | Self::Replaying { .. } => None,
-            Self::AwaitingImage { replay, .. }
-            | Self::Replicating { replay }
-            | Self::CatchingUp { replay, .. }
-            | Self::Joining { replay, .. } => Some(replay),
-        }
-    }
-
-    pub(super) fn mark(self) -> Option<Mark> {
-        if let Self::DestinationPrepared { known, .. } = self {
-            return Some(known);
-        }
-        None
-    }
 }
 
 impl Connected {
@@ -129,6 +65,10 @@ impl Connected {
             step: Step::Describing,
             outstanding: None,
             destinations: Destinations::default(),
+            copying: None,
+            live: None,
+            subscription_id: None,
+            replay_id: None,
         }
     }
 
@@ -143,41 +83,30 @@ impl Connected {
         is_late: bool,
     ) -> Result<Replicating, Refusal> {
         self.destinations.poll()?;
+        let Some(copying) = self.copying else {
+            return self.describe(order, is_late);
+        };
         match (self.step, self.outstanding) {
-            (Step::Describing, _) => self.describe(order, is_late),
-            (Step::DestinationPrepared { copying, .. }, _) if local.is_prepared => {
+            (Step::DestinationPrepared(_), _) if local.is_prepared => {
                 self.enter(match order.live_destination {
-                    Some(_) => Step::Positioning { copying },
-                    None => Step::Extending {
-                        copying,
-                        live: None,
-                    },
+                    Some(_) => Step::Positioning,
+                    None => Step::Extending,
                 });
                 Ok(Replicating::DestinationPrepared(copying))
             }
-            (Step::DestinationPrepared { .. }, _) => Ok(Replicating::Worked(0)),
-            (Step::Positioning { .. } | Step::Joining { .. }, None) => {
-                self.ask_position(order, is_late)
-            }
-            (Step::Positioning { copying }, Some(id)) => self.await_position(copying, id, is_late),
-            (Step::Extending { copying, live }, _) => {
+            (Step::Describing | Step::DestinationPrepared(_), _) => Ok(Replicating::Worked(0)),
+            (Step::Positioning | Step::Joining { .. }, None) => self.ask_position(order, is_late),
+            (Step::Positioning, Some(id)) => self.await_position(id, is_late),
+            (Step::Extending, _) => {
                 let channel = order.recording_channel(copying.session_id);
                 let channel = channel.map_err(failure)?;
-                Ok(Replicating::Extend {
-                    copying,
-                    live,
-                    channel,
-                })
+                Ok(Replicating::Extend { copying, channel })
             }
-            (Step::Replaying { copying, to, .. }, None) => {
-                self.ask_for_replay(order, copying, to, local, is_late)
-            }
-            (Step::Replaying { .. }, Some(id)) => self.await_replay(order, id, is_late),
-            (Step::AwaitingImage { replay, live }, _) => {
-                self.await_image(replay, live, local, is_late)
-            }
-            (Step::Replicating { replay }, _) => Ok(replicate(order, replay.copying, local.image)),
-            (Step::CatchingUp { replay, live }, _) => self.catch_up(replay, live, local.image),
+            (Step::Replaying, None) => self.ask_for_replay(order, copying, local, is_late),
+            (Step::Replaying, Some(id)) => self.await_replay(order, id, is_late),
+            (Step::AwaitingImage { session_id }, _) => self.await_image(session_id, local, is_late),
+            (Step::Replicating, _) => Ok(replicate(order, copying, local.image)),
+            (Step::CatchingUp(live), _) => self.catch_up(live, local.image),
             (Step::Joining { .. }, Some(id)) => self.join(order, id, local, is_late),
         }
     }
@@ -218,11 +147,11 @@ impl Connected {
         &mut self,
         order: &ReplicationOrder,
         copying: CopyParams,
-        to: i64,
         local: LocalRecording<'_>,
         is_late: bool,
     ) -> Result<Replicating, Refusal> {
-        let Some(bound) = self.bound(order, local.subscription)? else {
+        let bound = self.bound(order, local.subscription)?;
+        let Some((bound, to)) = bound.zip(self.subscription_id) else {
             let channel = channel_of(local.subscription);
             let words = format_args!("failed to resolve subscription endpoint: channel={channel}");
             return late(0, is_late, words);
@@ -278,22 +207,19 @@ impl Connected {
             let words = format_args!("failed get acknowledgement of replay request to: {channel}");
             return late(0, is_late, words);
         };
-        if let Step::Replaying { copying, live, to } = self.step {
-            let replay = SourceReplay { id, copying, to };
-            self.enter(Step::AwaitingImage { replay, live });
-        }
+        self.replay_id = Some(id);
+        // The low 32 bits of the replay's id are the session id of its stream.
+        let session_id = id as i32;
+        self.enter(Step::AwaitingImage { session_id });
         Ok(Replicating::Worked(1))
     }
 
     fn await_image(
         &mut self,
-        replay: SourceReplay,
-        live: Option<i64>,
+        session_id: i32,
         local: LocalRecording<'_>,
         is_late: bool,
     ) -> Result<Replicating, Refusal> {
-        // The low 32 bits of the replay's id are the session id of its stream.
-        let session_id = replay.id as i32;
         if local
             .image
             .is_none_or(|image| image.session_id != session_id)
@@ -304,10 +230,7 @@ impl Connected {
             );
             return late(0, is_late, words);
         }
-        self.enter(match live {
-            None => Step::Replicating { replay },
-            Some(live) => Step::CatchingUp { replay, live },
-        });
+        self.enter(self.live.map_or(Step::Replicating, Step::CatchingUp));
         Ok(Replicating::Worked(1))
     }
 }
