@@ -9,7 +9,6 @@ use taranis_transport::{
     security::Authenticator,
 };
 
-use super::admission::AuthState;
 use crate::{
     client::Signal,
     codecs::{
@@ -62,6 +61,8 @@ pub(crate) struct ControlSession {
     /// Whether the authenticator holds state for this session.
     pub(super) is_introduced: bool,
     pub(super) state: State,
+    /// The response stream, from when the driver has added it until the session is closed.
+    publication: Option<Box<ExclusivePublication>>,
     deadline_ns: Option<i64>,
     timeout_ns: i64,
     resend_ns: i64,
@@ -78,12 +79,17 @@ pub(crate) struct ControlSession {
 #[derive(Debug)]
 pub(super) enum State {
     Adding(PendingPublication),
-    Connecting(Box<ExclusivePublication>),
-    /// The response stream is connected, and the client is being authenticated.
-    Authenticating(Box<ExclusivePublication>, AuthState),
+    Connecting,
+    /// The response stream is connected. The authenticator has the client's credentials, and has
+    /// not decided yet.
+    Authenticating,
+    /// This challenge must be sent to the client.
+    ToChallenge(Vec<u8>),
+    Challenged,
+    Rejected,
     /// The connect request was answered, but the client has not sent another request yet.
-    Authenticated(Box<ExclusivePublication>),
-    Active(Box<ExclusivePublication>),
+    Authenticated,
+    Active,
     Done,
 }
 
@@ -108,6 +114,7 @@ impl ControlSession {
             principal: Vec::new(),
             is_introduced: false,
             state: State::Adding(publication),
+            publication: None,
             deadline_ns: Some(now_ns + timeout_ns),
             timeout_ns,
             resend_ns: now_ns,
@@ -141,8 +148,8 @@ impl ControlSession {
     pub(crate) fn idle_until_ns(&self) -> Option<i64> {
         let timer_ns = match self.state {
             _ if self.unreferred.is_some() => return None,
-            State::Authenticated(_) => self.resend_ns,
-            State::Active(_) if self.queue.is_empty() => self.ping_ns,
+            State::Authenticated => self.resend_ns,
+            State::Active if self.queue.is_empty() => self.ping_ns,
             _ => return None,
         };
         let timeout_ns = self.deadline_ns.map_or(i64::MAX, |at| at.saturating_add(1));
@@ -151,7 +158,17 @@ impl ControlSession {
 
     /// Returns whether the client of an established session has stopped subscribing to responses.
     pub(crate) fn is_disconnected(&self) -> bool {
-        matches!(&self.state, State::Authenticated(it) | State::Active(it) if !it.is_connected())
+        self.is_established() && !self.is_connected()
+    }
+
+    fn is_established(&self) -> bool {
+        matches!(self.state, State::Authenticated | State::Active)
+    }
+
+    fn is_connected(&self) -> bool {
+        self.publication
+            .as_ref()
+            .is_some_and(|it| it.is_connected())
     }
 
     /// Passes the client's credentials to the authenticator, unless the client's version is wrong.
@@ -170,19 +187,11 @@ impl ControlSession {
     /// Activates the session when a request arrives, which shows that the client has received the
     /// connect response. Returns whether the session accepts requests.
     pub(crate) fn activate(&mut self) -> bool {
-        if self.version_is_wrong.is_some() {
-            return false;
+        let accepts = self.version_is_wrong.is_none() && self.is_established();
+        if accepts {
+            self.state = State::Active;
         }
-        match std::mem::replace(&mut self.state, State::Done) {
-            State::Authenticated(publication) | State::Active(publication) => {
-                self.state = State::Active(publication);
-                true
-            }
-            other => {
-                self.state = other;
-                false
-            }
-        }
+        accepts
     }
 
     /// Runs one duty cycle. Returns the work count, or the reason why the session has ended.
@@ -196,7 +205,7 @@ impl ControlSession {
             .deadline_ns
             .is_some_and(|deadline_ns| now_ns > deadline_ns)
         {
-            if matches!(&self.state, State::Authenticating(_, AuthState::Rejected)) {
+            if matches!(self.state, State::Rejected) {
                 return Err("authentication rejected".to_owned());
             }
             let timeout_ms = self.timeout_ns / 1_000_000;
@@ -207,63 +216,56 @@ impl ControlSession {
         if self.is_disconnected() {
             return Err(NOT_CONNECTED.to_owned());
         }
-        match std::mem::replace(&mut self.state, State::Done) {
-            State::Adding(pending) => self.adding(pending),
-            State::Connecting(publication) if !publication.is_connected() => {
-                self.state = State::Connecting(publication);
-                Ok(0)
+        let is_connected = self.is_connected();
+        match &mut self.state {
+            State::Adding(pending) => {
+                let failed = |error| format!("failed with exception: {error}");
+                let Some(publication) = pending.poll().map_err(failed)? else {
+                    return Ok(0);
+                };
+                self.unreferred = Some(publication.registration_id());
+                self.publication = Some(Box::new(publication));
+                self.state = State::Connecting;
+                Ok(1)
             }
-            State::Connecting(publication) => match authenticator {
-                Some(authenticator) if self.is_introduced => Ok(self.authenticate(
-                    publication,
-                    AuthState::ClientRequest,
-                    (authenticator, now),
-                )),
-                _ => {
-                    self.accept(publication);
-                    Ok(self.answer_connect(now_ns))
+            State::Connecting if !is_connected => Ok(0),
+            State::Connecting => match authenticator {
+                Some(authenticator) if self.is_introduced => {
+                    self.state = State::Authenticating;
+                    Ok(self.authenticate(authenticator, now))
                 }
+                _ => Ok(self.accept(now_ns)),
             },
-            State::Authenticating(publication, auth_state) => match authenticator {
-                Some(authenticator) if publication.is_connected() => {
-                    Ok(self.authenticate(publication, auth_state, (authenticator, now)))
+            State::Authenticating | State::ToChallenge(_) | State::Challenged | State::Rejected => {
+                match authenticator {
+                    Some(authenticator) if is_connected => {
+                        Ok(self.authenticate(authenticator, now))
+                    }
+                    _ => Err(NOT_CONNECTED.to_owned()),
                 }
-                _ => Err(NOT_CONNECTED.to_owned()),
-            },
-            State::Authenticated(publication) => {
-                self.state = State::Authenticated(publication);
-                Ok(self.answer_connect(now_ns))
             }
-            State::Active(publication) => {
-                self.state = State::Active(publication);
-                Ok(self.ping(now_ns) + self.drain(now_ns)?)
-            }
+            State::Authenticated => Ok(self.answer_connect(now_ns)),
+            State::Active => Ok(self.ping(now_ns) + self.drain(now_ns)?),
             State::Done => Err("session closed".to_owned()),
         }
     }
 
-    fn adding(&mut self, mut pending: PendingPublication) -> Result<usize, String> {
-        match pending.poll() {
-            Ok(Some(publication)) => {
-                self.unreferred = Some(publication.registration_id());
-                self.state = State::Connecting(Box::new(publication));
-                Ok(1)
-            }
-            Ok(None) => {
-                self.state = State::Adding(pending);
-                Ok(0)
-            }
-            Err(error) => Err(format!("failed with exception: {error}")),
-        }
-    }
-
-    /// Accepts the client. A client with an incompatible version only gets an error response, and
-    /// its session then times out.
-    pub(super) fn accept(&mut self, publication: Box<ExclusivePublication>) {
-        self.state = State::Authenticated(publication);
+    /// Accepts the client and answers it, and returns the work count. A client with an incompatible
+    /// version only gets an error response, and its session then times out.
+    pub(super) fn accept(&mut self, now_ns: i64) -> usize {
+        self.state = State::Authenticated;
         if self.version_is_wrong.is_none() {
             self.deadline_ns = None;
         }
+        self.answer_connect(now_ns)
+    }
+
+    /// Offers a message at once, without queueing it.
+    pub(super) fn offer(&mut self, message: &[u8]) -> Result<i64, Refused> {
+        self.publication
+            .as_mut()
+            .ok_or(Refused::Closed)?
+            .offer(message)
     }
 
     /// Returns whether the connect response is due to be sent again, and if so restarts the timer.
@@ -276,7 +278,7 @@ impl ControlSession {
     }
 
     /// Sends the connect response, and repeats it periodically until the client sends a request.
-    pub(super) fn answer_connect(&mut self, now_ns: i64) -> usize {
+    fn answer_connect(&mut self, now_ns: i64) -> usize {
         if !self.is_time_to_answer(now_ns) {
             return 0;
         }
@@ -285,11 +287,8 @@ impl ControlSession {
             None => (ControlResponseCode::Ok, String::new()),
         };
         let response = self.response(self.connect_correlation_id, self.id, code, &message);
-        let State::Authenticated(publication) = &mut self.state else {
-            return 0;
-        };
         // A failed offer needs no retry here, because the response is resent periodically.
-        usize::from(publication.offer(&response).is_ok())
+        usize::from(self.offer(&response).is_ok())
     }
 
     pub(super) fn response(
@@ -352,12 +351,12 @@ impl ControlSession {
     }
 
     pub(crate) fn close(&mut self) {
-        self.state = State::Done;
+        (self.state, self.publication) = (State::Done, None);
     }
 
     /// Sends queued messages in order, until the publication is back-pressured.
     fn drain(&mut self, now_ns: i64) -> Result<usize, String> {
-        let State::Active(publication) = &mut self.state else {
+        let Some(publication) = &mut self.publication else {
             return Ok(0);
         };
         let mut sent = 0;
@@ -402,10 +401,7 @@ impl ControlSession {
             control_session_id: self.id,
         }
         .to_vec();
-        let State::Active(publication) = &mut self.state else {
-            return 0;
-        };
-        match publication.offer(&ping) {
+        match self.offer(&ping) {
             Ok(_) => self.deadline_ns = None,
             // The ping failed on a term rotation, which is not the client's fault, so retry at
             // once.
