@@ -275,11 +275,9 @@ impl Inspector {
         if now_ns < self.retry_ns
             || !files.is_readable(id, task.range.end.min(task.range.start + sums::PAGE))
         {
-            self.retry_ns = if now_ns < self.retry_ns {
-                self.retry_ns
-            } else {
-                now_ns + RETRY_NS
-            };
+            if now_ns >= self.retry_ns {
+                self.retry_ns = now_ns + RETRY_NS;
+            }
             self.queue.push_front(task);
             return work;
         }
@@ -344,11 +342,10 @@ impl Inspector {
                 return true;
             }
             Some(Request::Replace(part, bytes)) => {
-                let (id, range) = (part.recording_id, part.range.clone());
-                if range.end - range.start != bytes.len() as i64 {
-                    return true;
+                if part.range.end - part.range.start == bytes.len() as i64 {
+                    self.queue.push_back(Task::repair(part, bytes));
                 }
-                (id, range, Purpose::Repair(part, bytes))
+                return true;
             }
             Some(Request::Save(id, range)) => {
                 if let (None, Some(recording)) = (&self.saving, files.catalog.get(id)) {
@@ -364,15 +361,11 @@ impl Inspector {
                     .damage
                     .iter()
                     .filter(|(other, run)| (*other, run.end) > (id, from));
-                let later = later.next().map(|(other, run)| {
-                    (
-                        other,
-                        if other == id {
-                            run.start.max(from)
-                        } else {
-                            run.start
-                        }..run.end,
-                    )
+                let later = later.next().map(|(other, mut run)| {
+                    if other == id {
+                        run.start = run.start.max(from);
+                    }
+                    (other, run)
                 });
                 let Some((id, run)) = later.or_else(|| self.damage.iter().next()) else {
                     return true;
@@ -418,15 +411,8 @@ impl Inspector {
             while let Some(range) = extent.first_chunk(rest.clone()) {
                 rest.start = range.end;
                 let part = &bytes[(range.start - start) as usize..(range.end - start) as usize];
-                let damage = Damage {
-                    range: range.clone(),
-                    ..*damage
-                };
-                self.queue.push_back(Task {
-                    recording_id,
-                    range,
-                    purpose: Purpose::Repair(damage, part.to_vec()),
-                });
+                let damage = Damage { range, ..*damage };
+                self.queue.push_back(Task::repair(damage, part.to_vec()));
             }
         }
     }
@@ -463,13 +449,8 @@ impl Inspector {
                 && let Some(damage) =
                     files.damage(recording_id, at..reader.range().end.min(at + SECTOR))
             {
-                let range = damage.range.clone();
-                let purpose = Purpose::Repair(damage, reader.bytes(range.clone()).to_vec());
-                self.queue.push_back(Task {
-                    recording_id,
-                    range,
-                    purpose,
-                });
+                let bytes = reader.bytes(damage.range.clone()).to_vec();
+                self.queue.push_back(Task::repair(damage, bytes));
             }
         }
         // A replay would reveal a long range only piece by piece, after each repair.
@@ -540,6 +521,14 @@ impl Inspector {
 }
 
 impl Task {
+    fn repair(damage: Damage, bytes: Vec<u8>) -> Self {
+        Self {
+            recording_id: damage.recording_id,
+            range: damage.range.clone(),
+            purpose: Purpose::Repair(damage, bytes),
+        }
+    }
+
     const fn is_repair(&self) -> bool {
         matches!(self.purpose, Purpose::Repair(..))
     }
