@@ -23,11 +23,11 @@ const TIMEOUT_NS: i64 = 10_000_000_000;
 
 /// A recording of the stream, and the session with its archive.
 pub(crate) struct Recording<'a> {
-    pub(super) link: &'a mut ArchiveLink,
-    pub(super) aeron: &'a Aeron,
-    pub(super) id: i64,
+    link: &'a mut ArchiveLink,
+    aeron: &'a Aeron,
+    id: i64,
     /// The channel on which another node's archive replays.
-    pub(super) channel: Option<&'a ChannelUri>,
+    channel: Option<&'a ChannelUri>,
 }
 
 impl<'a> Recording<'a> {
@@ -108,10 +108,19 @@ impl Reader {
         now_ns: i64,
         mut handler: impl FnMut(Record<'_>, [i64; 2]) -> bool,
     ) -> Result<usize, Failure> {
-        match recording.channel {
-            _ if self.image.is_some() => {}
-            Some(channel) => self.connect_remotely(recording, channel)?,
-            None => self.connect(recording)?,
+        if self.image.is_none() {
+            let local = Replay {
+                recording_id: recording.id,
+                position: self.position,
+                length: -1,
+                channel: "aeron:ipc",
+                stream_id: STREAM_ID,
+                limit_counter_id: self.limit_counter_id,
+            };
+            match recording.channel {
+                Some(channel) => self.connect_remotely(recording, channel, local)?,
+                None => self.connect(recording, local)?,
+            }
         }
         let position = &mut self.position;
         let polled = self.image.as_mut().map_or(0, |image| {
@@ -139,12 +148,11 @@ impl Reader {
         Ok(0)
     }
 
-    fn connect(&mut self, recording: &mut Recording<'_>) -> Result<(), Failure> {
-        let replay = replay_of(
-            recording.id,
-            (self.position, self.limit_counter_id),
-            "aeron:ipc",
-        );
+    fn connect(
+        &mut self,
+        recording: &mut Recording<'_>,
+        replay: Replay<'_>,
+    ) -> Result<(), Failure> {
         let link = &mut *recording.link;
         let Some(replay_id) = link.start(&mut self.order, |it| it.replay(&replay))? else {
             return Ok(());
@@ -161,6 +169,7 @@ impl Reader {
         &mut self,
         recording: &mut Recording<'_>,
         channel: &ChannelUri,
+        local: Replay<'_>,
     ) -> Result<(), Failure> {
         let is_response = channel.has_control_mode_response();
         let Some(adding) = &mut self.subscription else {
@@ -176,23 +185,15 @@ impl Reader {
         };
         let (link, order) = (&mut *recording.link, &mut self.order);
         let granted = if is_response {
-            let replay = replay_of(
-                recording.id,
-                (self.position, self.limit_counter_id),
-                subscription.channel(),
-            );
+            let channel = subscription.channel();
+            let replay = Replay { channel, ..local };
             link.replay_as_response(order, subscription.registration_id(), &replay)?
         } else if let Some(channel) = subscription.try_resolve_channel_endpoint_port() {
             // A tag means something only in this node's driver.
             let mut channel = ChannelUri::parse(&channel)?;
             channel.remove(keys::TAGS);
-            let channel = channel.to_string();
-            let replay = replay_of(
-                recording.id,
-                (self.position, self.limit_counter_id),
-                &channel,
-            );
-            link.start(order, |it| it.replay(&replay))?
+            let channel = &channel.to_string();
+            link.start(order, |it| it.replay(&Replay { channel, ..local }))?
         } else {
             None
         };
@@ -213,21 +214,6 @@ impl Reader {
             .map_or(Ok(None), Adding::poll_mut)?;
         self.image = added.and_then(|it| it.take_image_by_session_id(replay_id as i32));
         Ok(())
-    }
-}
-
-const fn replay_of(
-    recording_id: i64,
-    (position, limit_counter_id): (i64, Option<i32>),
-    channel: &str,
-) -> Replay<'_> {
-    Replay {
-        recording_id,
-        position,
-        length: -1,
-        channel,
-        stream_id: STREAM_ID,
-        limit_counter_id,
     }
 }
 

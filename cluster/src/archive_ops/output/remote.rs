@@ -54,12 +54,8 @@ impl Remote {
         aeron: &'a Aeron,
         id: i64,
     ) -> Result<Recording<'a>, Failure> {
-        Ok(Recording {
-            link: self.link.as_mut().ok_or(Failure::Disconnected)?,
-            aeron,
-            id,
-            channel: Some(&self.channel),
-        })
+        let link = self.link.as_mut().ok_or(Failure::Disconnected)?;
+        Ok(Recording::remote(link, aeron, id, &self.channel))
     }
 }
 
