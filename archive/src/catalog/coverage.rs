@@ -63,16 +63,13 @@ impl Names {
     pub(crate) fn without_sums(&self, recording: &Recording) -> Vec<SegmentName> {
         let start = recording.start_position;
         let stop = recording.stop.map_or(start, |it| it.position);
-        let bases = recording.geometry.bases(start, start, stop);
-        let segments = bases.map(|base| recording.segment_of(base.max(start)));
         let lacks = |segment: &SegmentName| {
             let sums = sums::path_of(Path::new(""), *segment).display().to_string();
-            start < stop
-                && self.0.contains(&segment.to_string())
+            self.0.contains(&segment.to_string())
                 && !self.0.contains(&sums)
                 && !self.0.contains(&(sums + IGNORED))
         };
-        segments.filter(lacks).collect()
+        recording.segments_with_data(stop).filter(lacks).collect()
     }
 }
 

@@ -226,6 +226,19 @@ impl Recording {
             base: self.segment_base(position),
         }
     }
+
+    /// Returns the segments that cover `from` to `to`, as [`Geometry::bases`] selects them.
+    pub(crate) fn segments(&self, from: i64, to: i64) -> impl Iterator<Item = SegmentName> {
+        let (recording_id, start) = (self.id, self.start_position);
+        let bases = self.geometry.bases(start, from, to);
+        bases.map(move |base| SegmentName { recording_id, base })
+    }
+
+    /// Returns the segments that hold the recording's data up to `stop`.
+    pub(crate) fn segments_with_data(&self, stop: i64) -> impl Iterator<Item = SegmentName> {
+        let start = self.start_position;
+        self.segments(start, stop).filter(move |_| start < stop)
+    }
 }
 
 /// Returns whether a text has the form of a value of [`OWNER_PARAMETER`].

@@ -230,11 +230,7 @@ fn last_segments(recording: &Recording) -> impl Iterator<Item = SegmentName> {
     let stop = recording.stop.map_or(start, |stop| stop.position);
     let back = i64::from(geometry.segment_length()) * UNSYNCED_SEGMENTS as i64;
     let from = stop.saturating_sub(back).max(start);
-    let (bases, recording_id) = (
-        geometry.bases(start, from, stop.saturating_add(1)),
-        recording.id,
-    );
-    bases.map(move |base| SegmentName { recording_id, base })
+    recording.segments(from, stop.saturating_add(1))
 }
 
 /// Removes a file, if it exists, so that a power failure cannot bring it back. A rename syncs the

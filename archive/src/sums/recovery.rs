@@ -28,13 +28,7 @@ pub(crate) fn tidy(disk: &mut dyn Disk, directory: &Path, catalog: &Catalog) -> 
     };
     let mut void = Vec::new();
     for segment in entries.iter().filter_map(|entry| segment_of(&entry.name)) {
-        let (
-            SegmentName {
-                recording_id: id,
-                base,
-            },
-            path,
-        ) = (segment, segment.path_in(directory));
+        let (id, base) = (segment.recording_id, segment.base);
         let recording = catalog.get(id).filter(|it| {
             let stop = it.stop.map_or(i64::MAX, |stop| stop.position);
             it.start_position < stop && (it.segment_base(it.start_position)..stop).contains(&base)
@@ -42,7 +36,7 @@ pub(crate) fn tidy(disk: &mut dyn Disk, directory: &Path, catalog: &Catalog) -> 
         match (files.file_length(id, base), recording) {
             _ if catalog.state(id).is_some() && !catalog.has_sums(id) => void.push(segment),
             (None, None) => void.push(segment),
-            (None, Some(_)) => unless_full(disk.create(&path, &[], 0))?,
+            (None, Some(_)) => unless_full(disk.create(&segment.path_in(directory), &[], 0))?,
             (Some(_), _) => {}
         }
     }
@@ -365,8 +359,7 @@ pub(crate) fn complete_again(
         let range = from.max(start)..stop.position;
         // An operator may have set a file aside, to use its segment unverified.
         let mut has_files = true;
-        for base in recording.geometry.bases(start, range.start, range.end) {
-            let segment = recording.segment_of(base.max(start));
+        for segment @ SegmentName { base, .. } in recording.segments(range.start, range.end) {
             has_files &= words(disk, directory, segment, &(base..base + 1))?.is_some();
         }
         let crc_sum = crc_sum as u32;

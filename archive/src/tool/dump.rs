@@ -2,10 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use super::{
-    ToolError,
-    segments::{SegmentReader, segments},
-};
+use super::{ToolError, segments::SegmentReader};
 use crate::{catalog::Recording, frame::HEADER};
 
 /// A data frame in a segment file.
@@ -27,7 +24,7 @@ pub(super) fn dump(
     mut visit: impl FnMut(RecordedFrame<'_>) -> ControlFlow<()>,
 ) -> Result<(), ToolError> {
     let end = reader.end_of(recording)?;
-    for segment in segments(recording, end) {
+    for segment in recording.segments_with_data(end) {
         let goes_on = reader.walk(recording, segment, end, |offset, header, aligned| {
             Ok(visit(RecordedFrame {
                 position: segment.base + offset.cast_signed(),

@@ -143,16 +143,6 @@ fn check_header(
     }
 }
 
-/// Returns the segments that hold a recording's data up to `stop`.
-pub(super) fn segments(recording: &Recording, stop: i64) -> impl Iterator<Item = SegmentName> {
-    let (recording_id, start) = (recording.id, recording.start_position);
-    let bases = recording
-        .geometry
-        .bases(start, start, stop)
-        .filter(move |_| start < stop);
-    bases.map(move |base| SegmentName { recording_id, base })
-}
-
 pub(super) fn damaged(id: i64, problem: impl Into<String>) -> ToolError {
     ToolError::Damaged {
         id,

@@ -3,10 +3,7 @@
 
 use std::ops::{ControlFlow, Range};
 
-use super::{
-    ArchiveTool, ToolError, at,
-    segments::{damaged, segments},
-};
+use super::{ArchiveTool, ToolError, at, segments::damaged};
 use crate::{
     catalog::{
         CatalogError, Recording, Stop,
@@ -141,7 +138,7 @@ impl ArchiveTool<'_> {
             }
             let changes = self.catalog.covered(id, Coverage::None);
             self.write(changes)?;
-            for segment in segments(&recording, stop.position) {
+            for segment in recording.segments_with_data(stop.position) {
                 let mut sums = Vec::new();
                 self.reader()
                     .walk(&recording, segment, stop.position, |offset, _, payload| {
@@ -337,7 +334,7 @@ impl ArchiveTool<'_> {
         // One pass over `files` is enough, because the files and the expected segments are both in
         // ascending order.
         let mut files = verify_context.files.of(recording.id);
-        for segment in segments(recording, stop) {
+        for segment in recording.segments_with_data(stop) {
             if !files.any(|(base, _)| base == segment.base) {
                 return Err(damaged(recording.id, format!("{segment} is missing")));
             }

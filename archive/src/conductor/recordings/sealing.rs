@@ -23,7 +23,6 @@ use crate::{
     context::is_snapshot,
     io_failure::failure_of,
     recorder::UNSYNCED_SEGMENTS,
-    segment::SegmentName,
     sums,
 };
 
@@ -242,17 +241,15 @@ impl Sealer {
 
 impl Job {
     fn new(recording: &Recording, directory: &Path, has_sums: bool) -> Self {
-        let (geometry, start) = (&recording.geometry, recording.start_position);
+        let start = recording.start_position;
         let stop = recording.stop.map_or(start, |stop| stop.position);
         // Go up to `stop + 1` to include the empty segment that follows a full last segment.
-        let count = geometry.bases(start, start, stop + 1).count();
-        let segments = geometry.bases(start, start, stop + 1).enumerate();
+        let count = recording.segments(start, stop + 1).count();
+        let segments = recording.segments(start, stop + 1).enumerate();
         let segments = segments
-            .filter(|&(index, base)| base < start || count - index <= UNSYNCED_SEGMENTS + 1)
-            .flat_map(|(_, base)| {
-                let recording_id = recording.id;
-                let [from, to] = [start, stop].map(|at| (at - base).max(0).unsigned_abs());
-                let segment = SegmentName { recording_id, base };
+            .filter(|&(index, it)| it.base < start || count - index <= UNSYNCED_SEGMENTS + 1)
+            .flat_map(|(_, segment)| {
+                let [from, to] = [start, stop].map(|at| (at - segment.base).max(0).unsigned_abs());
                 let entries = 0..sums::offset_of(segment, stop + sums::SECTOR);
                 let sums = has_sums.then(|| (sums::path_of(directory, segment), entries));
                 [(segment.path_in(directory), from..to)]

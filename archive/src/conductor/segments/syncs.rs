@@ -15,7 +15,6 @@ use crate::{
     error::Refusal,
     io_failure::failure_of,
     recorder::{UNSYNCED_SEGMENTS, ahead},
-    segment::SegmentName,
     sums,
 };
 
@@ -78,8 +77,7 @@ impl Syncs {
         // Storing the position syncs the catalog.
         let is_request = matches!(purpose, Purpose::Request(_));
         let mut paths = Vec::from_iter(is_request.then(|| directory.join(FILE_NAME)));
-        for base in geometry.bases(start, from, position) {
-            let segment = SegmentName { recording_id, base };
+        for segment in recording.segments(from, position) {
             // A file that was created ahead may be renamed meanwhile, so that name is tried first.
             paths.extend([
                 sums::path_of(directory, segment),
