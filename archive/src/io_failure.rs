@@ -47,6 +47,14 @@ pub(crate) fn is_full(kind: ErrorKind) -> bool {
     matches!(kind, ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
+/// Ignores that an operation has failed because the disk is full.
+pub(crate) fn unless_full(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if is_full(error.kind()) => Ok(()),
+        result => result,
+    }
+}
+
 /// Returns whether a read failed because of what the disk holds: with `EIO`, with `ENODATA` or
 /// `EILSEQ`, by which direct I/O reports a bad medium or a device's checksum, or with `EBADMSG` or
 /// `EUCLEAN`, by which file systems report their own checksums.

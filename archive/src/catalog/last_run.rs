@@ -20,7 +20,7 @@ use super::{
 use crate::{
     checksum::Checksum,
     context::Context,
-    io_failure::{is_damage, is_full},
+    io_failure::{is_damage, unless_full},
 };
 
 pub(crate) const FILE_NAME: &str = "archive-run.dat";
@@ -138,11 +138,8 @@ impl LastRun {
         let stored = disk
             .create_in_place(&path, &[], LENGTH as u64)
             .and_then(|()| overwrite(disk, &path, &run.encode(self.start_ms)));
-        match stored {
-            // An archive must be able to start on a full disk. Its run then counts as unsynced.
-            Err(error) if is_full(error.kind()) => Ok(()),
-            stored => stored.map_err(at(&path)),
-        }
+        // An archive must be able to start on a full disk. Its run then counts as unsynced.
+        unless_full(stored).map_err(at(&path))
     }
 }
 

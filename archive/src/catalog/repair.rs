@@ -308,13 +308,10 @@ fn apply(
 /// Ignores that the last page of a recording with checksums is unreadable. It is repaired like any
 /// other, and the next extension erases what follows the stop position.
 fn unless_repairable(cut: io::Result<()>, has_sums: bool) -> io::Result<()> {
-    cut.or_else(|error| {
-        if has_sums && is_damage(&error) {
-            Ok(())
-        } else {
-            Err(error)
-        }
-    })
+    match cut {
+        Err(error) if has_sums && is_damage(&error) => Ok(()),
+        cut => cut,
+    }
 }
 
 /// Returns whether a file belongs to a purged recording. It is then safe to delete, because

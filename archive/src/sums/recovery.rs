@@ -15,7 +15,7 @@ use super::{
 use crate::{
     catalog::{Catalog, Recording},
     frame::HEADER,
-    io_failure::is_full,
+    io_failure::unless_full,
     segment::{SegmentFiles, SegmentName},
 };
 
@@ -79,16 +79,6 @@ pub(crate) fn fill_short_segments(
         }
     }
     Ok(())
-}
-
-fn unless_full(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| {
-        if is_full(error.kind()) {
-            Ok(())
-        } else {
-            Err(error)
-        }
-    })
 }
 
 /// Returns the last position in a range at which an entry shows a frame to end, or else the range's
