@@ -11,7 +11,7 @@ pub(crate) const NO_SPACE: IoFailure = IoFailure { errno: 28 };
 /// `EMFILE`, reported when an agent has reached its limit of open files.
 pub(crate) const TOO_MANY_FILES: IoFailure = IoFailure { errno: 24 };
 /// `EIO`, reported when an operation has an outcome of the wrong kind.
-pub(crate) const UNEXPECTED: IoFailure = IoFailure { errno: 5 };
+const UNEXPECTED: IoFailure = IoFailure { errno: 5 };
 
 /// Returns the error of a failed I/O operation, or `EIO` if the operation had another outcome that
 /// the caller did not expect.

@@ -12,11 +12,14 @@ use taranis_runtime::{
         BlockingOp, BlockingOps, Completion, Durability, File, FileAccess, FileOps, FileToken,
         Full, IoFailure, Opening, Outcome, Ticket,
     },
-    mem::Region,
+    mem::Span,
 };
 
 use super::layout::FILE_NAME;
-use crate::io_failure::{NO_SPACE, TOO_MANY_FILES, UNEXPECTED, failure_of, is_full};
+use crate::{
+    io_failure::{NO_SPACE, TOO_MANY_FILES, failure_of, is_full},
+    sums::span_of,
+};
 
 /// The ordered writes that bring the catalog file up to date with the in-memory catalog.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -198,11 +201,11 @@ enum State {
     Failed(CatalogWriteFailed),
 }
 
-/// A write in progress. The first `done` bytes of `region` have been written.
+/// A write in progress. The first `done` bytes of `span` have been written.
 #[derive(Debug)]
 struct Writing {
     file: File,
-    region: Region,
+    span: Span,
     done: usize,
     at: u64,
     durability: Durability,
@@ -439,7 +442,7 @@ impl CatalogFile {
             (State::Reserving(mut writing, end), Outcome::Moved(count)) => {
                 match writing.moved(count) {
                     Moved::All => {
-                        self.reserved += writing.region.len() as u64;
+                        self.reserved += writing.span.len() as u64;
                         self.reserve(end, files)
                     }
                     Moved::Part => State::Reserving(writing, end),
@@ -462,7 +465,7 @@ impl CatalogFile {
             }
             (State::Filling(mut writing), Outcome::Moved(count)) => match writing.moved(count) {
                 Moved::All => {
-                    self.reserved = writing.region.len() as u64;
+                    self.reserved = writing.span.len() as u64;
                     let ticket = blocking_ops.ask(rename_in(&self.directory)).ok();
                     State::Renaming(ticket, writing.file)
                 }
@@ -474,10 +477,7 @@ impl CatalogFile {
                 State::Closing(files.release(old))
             }
             (State::Closing(_), Outcome::Done) => self.finish(),
-            (State::Failed(failed), _) => State::Failed(failed),
-            (state, Outcome::Failed(failure)) => failed(state.doing(), failure),
-            // The outcome does not match the operation, which should be impossible.
-            (state, _) => failed(state.doing(), UNEXPECTED),
+            (state, other) => failed(state.doing(), failure_of(&other)),
         }
     }
 
@@ -526,13 +526,9 @@ enum Moved {
 
 impl Writing {
     fn new(file: File, at: u64, bytes: &[u8], durability: Durability) -> Self {
-        let region = Region::heap(bytes.len().max(1));
-        region
-            .write(0, bytes)
-            .expect("the region was made as long as the bytes");
         Self {
             file,
-            region,
+            span: span_of(bytes),
             done: 0,
             at,
             durability,
@@ -547,8 +543,8 @@ impl Writing {
     }
 
     fn stage(&self, files: &mut FileOps) -> Result<Ticket, Full> {
-        let left = self.region.len() - self.done;
-        let span = self.region.span(self.done, left);
+        let left = self.span.len() - self.done;
+        let span = self.span.region().span(self.done, left);
         let span = span.expect("what is left lies inside the region");
         files.write(self.file, span, self.at + self.done as u64, self.durability)
     }
@@ -556,7 +552,7 @@ impl Writing {
     fn moved(&mut self, count: usize) -> Moved {
         self.done += count;
         self.ticket = None;
-        match (self.region.len() - self.done, count) {
+        match (self.span.len() - self.done, count) {
             (0, _) => Moved::All,
             (_, 0) => Moved::Nothing,
             _ => Moved::Part,

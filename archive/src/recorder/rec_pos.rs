@@ -6,12 +6,11 @@
 //!         16 source identity   16 + n archive id
 //! ```
 
-use taranis_runtime::mem::counters::{Counter, CountersReader, ReadableCounter};
+use taranis_runtime::mem::counters::{Counter, CountersReader, MAX_LABEL_LEN, ReadableCounter};
+use taranis_transport::counters::type_id::RECORDING_POSITION;
 
 use super::Recorded;
 
-/// The type id of the `rec-pos` counter.
-pub(crate) const TYPE_ID: i32 = 100;
 /// The maximum length of the source identity in a key.
 pub(crate) const SOURCE_IDENTITY_LENGTH_MAX: usize = KEY_LENGTH_MAX - SOURCE_IDENTITY_AT - 8;
 
@@ -19,7 +18,6 @@ const KEY_LENGTH_MAX: usize = 112;
 const SESSION_ID_AT: usize = 8;
 const SOURCE_IDENTITY_LENGTH_AT: usize = 12;
 const SOURCE_IDENTITY_AT: usize = 16;
-const LABEL_LENGTH_MAX: usize = 380;
 
 /// The fields in the key of a `rec-pos` counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +72,7 @@ impl RecPosKey {
             self.recording_id, self.session_id
         );
         let after = format!(" - archiveId={}", self.archive_id);
-        let room = LABEL_LENGTH_MAX.saturating_sub(before.len() + after.len());
+        let room = MAX_LABEL_LEN.saturating_sub(before.len() + after.len());
         let mut channel = stripped_channel;
         while channel.len() > room {
             let mut characters = channel.chars();
@@ -139,7 +137,7 @@ impl RecPos {
         is_it: impl Fn(&RecPosKey) -> bool,
     ) -> Option<(RecPosKey, Self)> {
         let key_of = |counter: Counter<'_>| {
-            let is_rec_pos = counter.type_id() == TYPE_ID;
+            let is_rec_pos = counter.type_id() == RECORDING_POSITION;
             is_rec_pos
                 .then(|| RecPosKey::decode(&counter.key()))
                 .flatten()
@@ -222,7 +220,7 @@ mod tests {
         let counters = manager.reader();
         for (registration_id, each) in [(11, &other), (12, &key())] {
             let label = each.label(1, "aeron:ipc");
-            let id = manager.allocate(0, TYPE_ID, &each.encode(), &label);
+            let id = manager.allocate(0, RECORDING_POSITION, &each.encode(), &label);
             assert!(RecPos::find(&counters, 42, 7).is_none(), "not registered");
             manager
                 .set_registration_id(id.unwrap(), registration_id)
