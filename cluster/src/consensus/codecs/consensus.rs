@@ -111,8 +111,11 @@ sbe::messages! {
     CanvassPosition = 50, block 32 {
         log_leadership_term_id: i64,
         log_position: i64,
+        /// The member's promise: the lowest term that it will still take part in (09 §19.4 P 3). A
+        /// Java member sends its election's current term.
         leadership_term_id: i64,
         follower_member_id: i32,
+        /// It distinguishes Taranis from Java.
         protocol_version: i32 = since 9 or 0,
     }
 
@@ -136,20 +139,29 @@ sbe::messages! {
     }
 
     /// A leader's announcement of its term, which also describes the next term that a lagging
-    /// follower needs. `commit_position` is -1 if it is unknown.
+    /// follower needs (09 §11.6). `commit_position` is -1 if it is unknown.
     NewLeadershipTerm = 53, block 96 {
+        /// The receiver's last term in a reply, or the leader's last term in a periodic announcement.
         log_leadership_term_id: i64,
+        /// The term after `log_leadership_term_id` in the leader's term history, or -1 if none.
         next_leadership_term_id: i64,
+        /// The base position of the next term, or -1 if none.
         next_term_base_log_position: i64,
+        /// The end position of the next term, or -1 if it has not ended.
         next_log_position: i64,
         leadership_term_id: i64,
         term_base_log_position: i64,
+        /// The leader's append or publication position.
         log_position: i64,
+        /// The id of the leader's log recording.
         leader_recording_id: i64,
+        /// The leader's cluster time.
         timestamp: i64,
         leader_member_id: i32,
+        /// The session id of the term's log publication.
         log_session_id: i32,
         app_version: i32,
+        /// Whether the leader was elected directly after its node started.
         is_startup: bool,
         commit_position: i64 = since 15 or -1,
     }
@@ -180,6 +192,7 @@ sbe::messages! {
 
     /// The leader's notice to a follower that its catch-up replay has ended.
     StopCatchup = 57, block 12 {
+        /// The term of the `AppendPosition` that triggered this message.
         leadership_term_id: i64,
         follower_member_id: i32,
     }

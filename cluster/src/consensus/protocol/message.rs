@@ -1,27 +1,15 @@
 //! The election messages as plain values (spec 08 §1.8).
 //!
 //! Three of the messages need a proof before they may be sent: a value which shows that the sender
-//! has stored what the message reports.
+//! has stored what the message reports. These have types of their own, as has `CatchupPosition`,
+//! whose endpoint the election does not know. The others are the codecs' types.
 
+pub use crate::consensus::codecs::consensus::{
+    CanvassPosition, CommitPosition, NewLeadershipTerm, StopCatchup,
+};
 use crate::consensus::{
     proposed::TermProposed, recorded::Recorded, rules::FromMemory, term_history::TermOnDisk,
 };
-
-/// A member's announcement of where its log ends (template 50). `leadership_term_id` carries the
-/// member's promise: the lowest term that it will still take part in (spec 09 §19.4 P 3).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CanvassPosition {
-    /// The last term in the member's recording log.
-    pub(crate) log_leadership_term_id: i64,
-    /// The member's recorded log position.
-    pub(crate) log_position: i64,
-    /// The member's promised term. A Java member sends its election's current term.
-    pub(crate) leadership_term_id: i64,
-    /// The sender's member id.
-    pub(crate) follower_member_id: i32,
-    /// The sender's protocol version, which distinguishes Taranis from Java.
-    pub(crate) protocol_version: i32,
-}
 
 /// A candidate's request for a vote (template 51).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,40 +43,6 @@ pub struct Vote {
     pub(crate) vote: bool,
 }
 
-/// A leader's announcement of its term, with the next step that the receiver needs to catch up
-/// (template 53, spec 09 §11.6).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NewLeadershipTerm {
-    /// The receiver's last term in a reply, or the leader's last term in a periodic announcement.
-    pub log_leadership_term_id: i64,
-    /// The term after `log_leadership_term_id` in the leader's term history, or -1 if none.
-    pub next_leadership_term_id: i64,
-    /// The base position of the next term, or -1 if none.
-    pub next_term_base_log_position: i64,
-    /// The end position of the next term, or -1 if it has not ended.
-    pub next_log_position: i64,
-    /// The leader's term.
-    pub leadership_term_id: i64,
-    /// The log position at which the leader's term begins.
-    pub term_base_log_position: i64,
-    /// The leader's append or publication position.
-    pub log_position: i64,
-    /// The id of the leader's log recording.
-    pub leader_recording_id: i64,
-    /// The leader's cluster time.
-    pub timestamp: i64,
-    /// The sender's member id.
-    pub leader_member_id: i32,
-    /// The session id of the term's log publication.
-    pub log_session_id: i32,
-    /// The leader's application version.
-    pub app_version: i32,
-    /// Whether the leader was elected directly after its node started.
-    pub is_startup: bool,
-    /// The commit position, or -1 if unknown.
-    pub commit_position: i64,
-}
-
 impl NewLeadershipTerm {
     /// Returns whether this message is a snapshot offer: the receiver should install a snapshot,
     /// because the leader's log begins after the data that the receiver needs (spec 09 §19.4 S).
@@ -120,17 +74,6 @@ pub struct AppendPosition {
 /// The `AppendPosition` flag which shows that the follower is consuming a catch-up replay.
 pub const APPEND_POSITION_FLAG_CATCHUP: u8 = 1;
 
-/// A leader's announcement of its commit position (template 55).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CommitPosition {
-    /// The leader's term.
-    pub(crate) leadership_term_id: i64,
-    /// The commit position.
-    pub(crate) log_position: i64,
-    /// The sender's member id.
-    pub(crate) leader_member_id: i32,
-}
-
 /// A follower's request for a catch-up replay (template 56). The consensus module handles the
 /// catch-up endpoint: it adds the endpoint when sending and stores it when receiving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,15 +83,6 @@ pub struct CatchupPosition {
     /// Where the replay has to start.
     pub(crate) log_position: i64,
     /// The sender's member id.
-    pub(crate) follower_member_id: i32,
-}
-
-/// A leader's notice that a catch-up replay has ended (template 57).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StopCatchup {
-    /// The term of the `AppendPosition` that triggered this message.
-    pub(crate) leadership_term_id: i64,
-    /// The receiver's member id.
     pub(crate) follower_member_id: i32,
 }
 

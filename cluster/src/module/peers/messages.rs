@@ -38,24 +38,12 @@ pub(crate) struct FromMember {
 pub(crate) fn encode(message: &protocol::Message, endpoint: &str, out: &mut [u8]) -> Option<usize> {
     use protocol::Message as M;
     match message {
-        M::CanvassPosition(m) => consensus::CanvassPosition {
-            log_leadership_term_id: m.log_leadership_term_id,
-            log_position: m.log_position,
-            leadership_term_id: m.leadership_term_id,
-            follower_member_id: m.follower_member_id,
-            protocol_version: m.protocol_version,
-        }
-        .encode(out),
+        M::CanvassPosition(m) => m.encode(out),
         M::RequestVote(m) => consensus::RequestVote::from(m).encode(out),
         M::Vote(m) => consensus::Vote::from(m).encode(out),
-        M::NewLeadershipTerm(m) => encode_term(m).encode(out),
+        M::NewLeadershipTerm(m) => m.encode(out),
         M::AppendPosition(m) => consensus::AppendPosition::from(m).encode(out),
-        M::CommitPosition(m) => consensus::CommitPosition {
-            leadership_term_id: m.leadership_term_id,
-            log_position: m.log_position,
-            leader_member_id: m.leader_member_id,
-        }
-        .encode(out),
+        M::CommitPosition(m) => m.encode(out),
         M::CatchupPosition(m) => consensus::CatchupPosition {
             leadership_term_id: m.leadership_term_id,
             log_position: m.log_position,
@@ -63,32 +51,9 @@ pub(crate) fn encode(message: &protocol::Message, endpoint: &str, out: &mut [u8]
             catchup_endpoint: endpoint,
         }
         .encode(out),
-        M::StopCatchup(m) => consensus::StopCatchup {
-            leadership_term_id: m.leadership_term_id,
-            follower_member_id: m.follower_member_id,
-        }
-        .encode(out),
+        M::StopCatchup(m) => m.encode(out),
     }
     .ok()
-}
-
-const fn encode_term(m: &protocol::NewLeadershipTerm) -> consensus::NewLeadershipTerm {
-    consensus::NewLeadershipTerm {
-        log_leadership_term_id: m.log_leadership_term_id,
-        next_leadership_term_id: m.next_leadership_term_id,
-        next_term_base_log_position: m.next_term_base_log_position,
-        next_log_position: m.next_log_position,
-        leadership_term_id: m.leadership_term_id,
-        term_base_log_position: m.term_base_log_position,
-        log_position: m.log_position,
-        leader_recording_id: m.leader_recording_id,
-        timestamp: m.timestamp,
-        leader_member_id: m.leader_member_id,
-        log_session_id: m.log_session_id,
-        app_version: m.app_version,
-        is_startup: m.is_startup,
-        commit_position: m.commit_position,
-    }
 }
 
 /// Whether this is a message that backup and standby nodes send. Such a message has no cluster
@@ -217,13 +182,7 @@ pub(super) fn from_member(
     use protocol as e;
     let mut catchup_endpoint = None;
     let packet = match message {
-        ConsensusMessage::CanvassPosition(m) => Packet::CanvassPosition(e::CanvassPosition {
-            log_leadership_term_id: m.log_leadership_term_id,
-            log_position: m.log_position,
-            leadership_term_id: m.leadership_term_id,
-            follower_member_id: m.follower_member_id,
-            protocol_version: m.protocol_version,
-        }),
+        ConsensusMessage::CanvassPosition(m) => Packet::CanvassPosition(*m),
         ConsensusMessage::RequestVote(m) => Packet::RequestVote(e::RequestVote {
             log_leadership_term_id: m.log_leadership_term_id,
             log_position: m.log_position,
@@ -239,18 +198,14 @@ pub(super) fn from_member(
             follower_member_id: m.follower_member_id,
             vote: m.vote,
         }),
-        ConsensusMessage::NewLeadershipTerm(m) => Packet::NewLeadershipTerm(decode_term(m)),
+        ConsensusMessage::NewLeadershipTerm(m) => Packet::NewLeadershipTerm(*m),
         ConsensusMessage::AppendPosition(m) => Packet::AppendPosition(e::AppendPosition {
             leadership_term_id: m.leadership_term_id.get(),
             log_position: m.log_position.get(),
             follower_member_id: m.follower_member_id,
             flags: if m.flags == u8::MAX { 0 } else { m.flags },
         }),
-        ConsensusMessage::CommitPosition(m) => Packet::CommitPosition(e::CommitPosition {
-            leadership_term_id: m.leadership_term_id,
-            log_position: m.log_position,
-            leader_member_id: m.leader_member_id,
-        }),
+        ConsensusMessage::CommitPosition(m) => Packet::CommitPosition(*m),
         ConsensusMessage::CatchupPosition(m) => {
             catchup_endpoint = Some(m.catchup_endpoint.to_owned());
             Packet::CatchupPosition(e::CatchupPosition {
@@ -259,10 +214,7 @@ pub(super) fn from_member(
                 follower_member_id: m.follower_member_id,
             })
         }
-        ConsensusMessage::StopCatchup(m) => Packet::StopCatchup(e::StopCatchup {
-            leadership_term_id: m.leadership_term_id,
-            follower_member_id: m.follower_member_id,
-        }),
+        ConsensusMessage::StopCatchup(m) => Packet::StopCatchup(*m),
         _ => return None,
     };
     Some(FromMember {
@@ -270,23 +222,4 @@ pub(super) fn from_member(
         catchup_endpoint,
         stamp,
     })
-}
-
-const fn decode_term(m: &consensus::NewLeadershipTerm) -> protocol::NewLeadershipTerm {
-    protocol::NewLeadershipTerm {
-        log_leadership_term_id: m.log_leadership_term_id,
-        next_leadership_term_id: m.next_leadership_term_id,
-        next_term_base_log_position: m.next_term_base_log_position,
-        next_log_position: m.next_log_position,
-        leadership_term_id: m.leadership_term_id,
-        term_base_log_position: m.term_base_log_position,
-        log_position: m.log_position,
-        leader_recording_id: m.leader_recording_id,
-        timestamp: m.timestamp,
-        leader_member_id: m.leader_member_id,
-        log_session_id: m.log_session_id,
-        app_version: m.app_version,
-        is_startup: m.is_startup,
-        commit_position: m.commit_position,
-    }
 }
