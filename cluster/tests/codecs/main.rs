@@ -1,4 +1,4 @@
-//! Compares the cluster's message codecs with Aeron's (08 §1, §2).
+//! Compares the cluster's message codecs with Aeron's (08 §1).
 //!
 //! `aeron.txt` is the output of the archive's `peers/SbeCodecs.java` with Aeron 1.51.0.
 //! `TARANIS_REWRITE=1` regenerates the file, and must be used with that release.
@@ -8,11 +8,10 @@ mod peer;
 mod streams;
 mod versions;
 
-use taranis_cluster::consensus::codecs::node_state::{self, EntryHeader};
 use taranis_cluster::consensus::codecs::{
-    NODE_STATE, backup, consensus, egress, ingress, log, mark, service, session, snapshot,
+    CLUSTER, backup, consensus, egress, ingress, log, service, session, snapshot,
 };
-use taranis_runtime::sbe::{Decode as _, MessageHeader, Row};
+use taranis_runtime::sbe::{MessageHeader, Row};
 use taranis_runtime::testing::messages::{self, Vector};
 
 /// The only message that changed in schema version 17, which is newer than Aeron 1.51.0. Its tests
@@ -26,8 +25,6 @@ fn table() -> Vec<Row> {
         egress::MESSAGES,
         ingress::MESSAGES,
         log::MESSAGES,
-        mark::MESSAGES,
-        node_state::MESSAGES,
         service::MESSAGES,
         session::MESSAGES,
         snapshot::MESSAGES,
@@ -37,25 +34,25 @@ fn table() -> Vec<Row> {
     table
 }
 
-fn vectors() -> Vec<Vector> {
-    comparable(messages::vectors(include_str!("aeron.txt")))
+fn stored() -> Vec<Vector> {
+    messages::vectors(include_str!("aeron.txt"))
 }
 
-/// Drops the message that changed in schema version 17 (`NEWER`), and shortens the headers of
-/// `node-state.dat` entries to the standard message header.
+fn vectors() -> Vec<Vector> {
+    comparable(stored())
+}
+
+/// Drops the message that changed in schema version 17 (`NEWER`), and the records of mark files and
+/// `node-state.dat`, which `storage` reads and writes in place.
 fn comparable(mut vectors: Vec<Vector>) -> Vec<Vector> {
-    vectors.retain(|vector| vector.name != NEWER);
-    for vector in vectors.iter_mut().filter(|it| is_node_state(it)) {
-        vector.bytes.drain(8..EntryHeader::LENGTH);
-    }
+    vectors.retain(|vector| {
+        let (header, _) = MessageHeader::decode(&vector.bytes).unwrap();
+        header.schema_id == CLUSTER.id && vector.name != NEWER
+    });
     vectors
 }
 
-fn is_node_state(vector: &Vector) -> bool {
-    MessageHeader::decode(&vector.bytes).is_ok_and(|(header, _)| header.schema_id == NODE_STATE.id)
-}
-
-/// We declare exactly the messages of Aeron's schemas (08 §1, §2).
+/// We declare exactly the messages of Aeron's schema (08 §1).
 #[test]
 fn every_message_of_the_schemas_is_declared() {
     messages::check_complete(&table(), &vectors());
@@ -83,17 +80,4 @@ fn every_message_of_a_newer_sender_is_read() {
 fn no_damage_panics_or_makes_a_message_that_cannot_be_written() {
     messages::check_bit_flips(&table(), &vectors());
     messages::check_noise(&table());
-}
-
-/// Each entry of `node-state.dat` has a 16-byte header (08 §2.4).
-#[test]
-fn aerons_node_state_entries_have_the_same_headers_as_ours() {
-    for vector in messages::vectors(include_str!("aeron.txt")) {
-        if is_node_state(&vector) {
-            let header = EntryHeader::decode_body(EntryHeader::ACTING, &vector.bytes).unwrap();
-            let row = messages::row(&table(), &vector.bytes).copied().unwrap();
-            assert_eq!(header.template_id, row.header.template_id);
-            assert_eq!(header.acting(), row.header.acting());
-        }
-    }
 }

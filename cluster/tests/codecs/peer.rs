@@ -8,7 +8,7 @@ use taranis_runtime::sbe::Message as _;
 use taranis_runtime::testing::messages;
 use taranis_runtime::testing::peer::{Peer, aeron_is_at_least, needs_aeron};
 
-use super::{comparable, is_node_state, table, vectors};
+use super::{comparable, table, vectors};
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -54,9 +54,7 @@ fn aeron_decodes_our_messages_to_the_same_values() {
     let Some(mut aeron) = aeron_with_all_messages() else {
         return;
     };
-    let mut on_streams = vectors();
-    on_streams.retain(|vector| !is_node_state(vector));
-    messages::check_against(&mut aeron, &table(), &on_streams).unwrap();
+    messages::check_against(&mut aeron, &table(), &vectors()).unwrap();
 }
 
 /// A decoder older than schema version 17 takes the block length from the header and ignores the

@@ -8,7 +8,7 @@ use taranis_cluster::consensus::codecs::{
 use taranis_runtime::sbe::{Decode as _, Malformed, Message as _, MessageHeader};
 use taranis_runtime::testing::messages;
 
-use super::vectors;
+use super::stored;
 
 /// Returns the names of the streams whose decoders recognise the message.
 fn streams(bytes: &[u8]) -> Vec<&'static str> {
@@ -27,7 +27,7 @@ fn streams(bytes: &[u8]) -> Vec<&'static str> {
 #[test]
 fn each_message_is_decoded_only_on_its_own_streams() {
     let mut carried = 0;
-    for vector in vectors() {
+    for vector in stored() {
         let (header, _) = MessageHeader::decode(&vector.bytes).unwrap();
         let expected: &[&str] = match header.template_id {
             _ if header.schema_id != CLUSTER.id => &[],

@@ -1,16 +1,14 @@
-//! Tests of older and newer schema versions, null values and file records (08 §1, §2, changes).
+//! Tests of older and newer schema versions, and of null values (08 §1, changes).
 
 use taranis_cluster::consensus::codecs::backup::{BackupQuery, BackupResponse, Snapshot};
 use taranis_cluster::consensus::codecs::consensus::{AppendPosition, NewLeadershipTerm};
 use taranis_cluster::consensus::codecs::egress::SessionEvent;
 use taranis_cluster::consensus::codecs::ingress::AdminRequest;
 use taranis_cluster::consensus::codecs::log::{ClusterActionRequest, NewLeadershipTermEvent};
-use taranis_cluster::consensus::codecs::mark::{ClusterComponentType, MarkFileHeader};
-use taranis_cluster::consensus::codecs::node_state::{CandidateTerm, EntryHeader, NodeStateFooter};
 use taranis_cluster::consensus::codecs::service::ServiceTerminationPosition;
 use taranis_cluster::consensus::codecs::snapshot::ClusterSession;
 use taranis_cluster::consensus::codecs::{ClusterAction, ClusterTimeUnit, EventCode};
-use taranis_runtime::sbe::{Decode, Encode, Group, Message, MessageHeader};
+use taranis_runtime::sbe::{Decode, Group, Message, MessageHeader};
 
 fn encoded(message: &impl Message) -> Vec<u8> {
     let mut bytes = vec![0xEE; message.encoded_len()];
@@ -255,76 +253,4 @@ fn null_decodes_as_none_in_optional_fields() {
     assert_eq!(BackupQuery::decode(&encoded(&query)), Ok(query));
     assert_eq!(BackupQuery::decode(&encoded(&not_given)), Ok(not_given));
     assert_eq!(BackupQuery::decode(&older(&query, 15, 16)), Ok(not_given));
-}
-
-/// Checks the field offsets in the mark file (08 §2.2).
-#[test]
-fn a_mark_file_header_has_its_fields_where_the_file_has_them() {
-    let header = MarkFileHeader {
-        version: 768,
-        component_type: ClusterComponentType::ConsensusModule,
-        activity_timestamp: 1,
-        start_timestamp: 2,
-        pid: 3,
-        candidate_term_id: -1,
-        archive_stream_id: 10,
-        service_stream_id: 104,
-        consensus_module_stream_id: 105,
-        ingress_stream_id: 101,
-        member_id: 0,
-        service_id: -1,
-        header_length: 8192,
-        error_buffer_length: 1 << 20,
-        cluster_id: 9,
-        aeron_directory: "/dev/shm/aeron",
-        control_channel: "",
-        ingress_channel: "",
-        service_name: "",
-        authenticator: "",
-        services_cluster_dir: "/tmp",
-    };
-    let bytes = encoded(&header);
-    assert_eq!(bytes[..8], [128, 0, 200, 0, 110, 0, 2, 0]);
-    assert_eq!(bytes[8..12], 768_i32.to_le_bytes());
-    assert_eq!(bytes[16..24], 1_i64.to_le_bytes());
-    assert_eq!(bytes[80..84], 9_i32.to_le_bytes());
-    assert_eq!(bytes[84..136], [0; 52]);
-    assert_eq!(bytes[136..140], 14_u32.to_le_bytes());
-    let mut zeroth = bytes;
-    zeroth[6] = 0;
-    let expected = MarkFileHeader {
-        services_cluster_dir: "",
-        ..header
-    };
-    assert_eq!(MarkFileHeader::decode(&zeroth), Ok(expected));
-}
-
-/// Checks the content of a new `node-state.dat` from byte 8 on (08 §2.4).
-#[test]
-fn a_new_node_state_has_aerons_entries() {
-    let none = CandidateTerm {
-        candidate_term_id: -1,
-        timestamp: -1,
-        log_position: -1,
-    };
-    let mut file = [0xEE; 56];
-    let (head, rest) = file.split_at_mut(16);
-    EntryHeader::of(&none).encode_body(head).unwrap();
-    let (term, footer) = rest.split_at_mut(24);
-    none.encode_body(term).unwrap();
-    EntryHeader::of(&NodeStateFooter {})
-        .encode_body(footer)
-        .unwrap();
-    let expected = [
-        &[24, 0, 0x2D, 1, 112, 0, 10, 0, 40, 0, 0, 0, 0, 0, 0, 0][..],
-        &[0xFF; 24],
-        &[0, 0, 0x30, 1, 112, 0, 10, 0, 16, 0, 0, 0, 0, 0, 0, 0],
-    ]
-    .concat();
-    assert_eq!(file[..], expected);
-    let header = EntryHeader::decode_body(EntryHeader::ACTING, &file).unwrap();
-    assert_eq!(
-        CandidateTerm::decode_body(header.acting(), &file[16..]),
-        Ok(none)
-    );
 }

@@ -1,4 +1,4 @@
-//! Codecs for the cluster's messages and file headers. Those that Aeron defines are byte-for-byte
+//! Codecs for the cluster's messages. Those that Aeron defines are byte-for-byte
 //! compatible with Aeron's (08 §1, §2).
 //!
 //! | Module | Stream or file | Enum of its messages |
@@ -20,7 +20,7 @@
 //! | `query` | Queries and their answers; the read index, between members (Taranis only) | |
 //! | `streams` | What Taranis reads on the consensus, ingress and egress streams, its own messages included | `ConsensusMessage`, `IngressMessage`, `EgressMessage` |
 //! | `snapshot` | Snapshots | `SnapshotRecord` |
-//! | `mark`, `node_state` | Mark files, `node-state.dat` | |
+//! | `mark` | The component type in a mark file | |
 //!
 //! Each message is a plain struct, and `taranis_runtime::sbe` describes how it is encoded and
 //! decoded. In ids, positions and times, -1 means "none". Times are in the cluster's time unit
@@ -43,7 +43,6 @@ pub(crate) mod identity;
 pub mod ingress;
 pub mod log;
 pub mod mark;
-pub mod node_state;
 pub(crate) mod pack;
 pub(crate) mod query;
 pub(crate) mod repair;
@@ -67,18 +66,6 @@ pub use streams::{ConsensusMessage, EgressMessage, IngressMessage};
 pub const CLUSTER: Schema = Schema {
     id: 111,
     version: 16,
-};
-
-/// The schema of mark files.
-pub(crate) const CLUSTER_MARK: Schema = Schema {
-    id: 110,
-    version: 2,
-};
-
-/// The schema of `node-state.dat`.
-pub const NODE_STATE: Schema = Schema {
-    id: 112,
-    version: 10,
 };
 
 impl EventCode {
