@@ -5,10 +5,10 @@
 
 use std::{io::ErrorKind, path::Path};
 
-use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
+use taranis_runtime::io::Disk;
 
 use crate::storage::{
-    file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
+    file_writer::{FileWriter, Step},
     whole_file::read_existing,
 };
 
@@ -21,7 +21,7 @@ pub(super) struct Continuity {
     is_diverged: bool,
     /// The members that have purged the end of the copy.
     purged_by: Vec<i32>,
-    writer: FileWriter<()>,
+    pub(super) writer: FileWriter<()>,
 }
 
 impl Continuity {
@@ -75,28 +75,5 @@ impl Continuity {
             let image = difference.map_or_else(Vec::new, |it| format!("{it}\n").into_bytes());
             self.writer.stage([Step::Replace { image }], None);
         }
-    }
-}
-
-impl AsyncFile for Continuity {
-    fn take(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Option<Completion> {
-        self.writer.take(completion, files, blocking_ops)
-    }
-
-    fn work(
-        &mut self,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Result<usize, WriteFailed> {
-        self.writer.work(files, blocking_ops)
-    }
-
-    fn is_idle(&self) -> bool {
-        self.writer.is_idle()
     }
 }

@@ -194,7 +194,7 @@ impl Backup {
         self.archive.close();
         self.counters.set_state(BackupState::Closed);
         self.write(cycle)?;
-        let are_notes_stored = self.continuity.is_idle() && self.sources.known.is_idle();
+        let are_notes_stored = self.continuity.writer.is_idle() && self.sources.known.is_idle();
         Ok(self.stored.is_idle() && self.identity.is_idle() && are_notes_stored)
     }
 
@@ -208,7 +208,8 @@ impl Backup {
         } = cycle.queues();
         for completion in mail.drain() {
             if let Some(completion) = self.stored.take(completion, files, blocking_ops)
-                && let Some(completion) = self.continuity.take(completion, files, blocking_ops)
+                && let Some(completion) =
+                    self.continuity.writer.take(completion, files, blocking_ops)
                 && let Some(completion) = known.take(completion, files, blocking_ops)
             {
                 self.identity.take(completion, files, blocking_ops);
@@ -216,7 +217,7 @@ impl Backup {
         }
         known.work(files, blocking_ops)?;
         self.identity.work(files, blocking_ops)?;
-        self.continuity.work(files, blocking_ops)?;
+        self.continuity.writer.work(files, blocking_ops)?;
         self.stored.work(files, blocking_ops)?;
         Ok(())
     }

@@ -280,7 +280,7 @@ impl ModuleFiles {
     #[inline(always)]
     fn for_each(&mut self, mut action: impl FnMut(&mut dyn AsyncFile)) {
         action(&mut self.log);
-        action(&mut self.state);
+        action(&mut self.state.writer);
         action(&mut self.state_copy.writer);
         action(&mut self.identity);
         action(&mut self.snapshot_install.writer);

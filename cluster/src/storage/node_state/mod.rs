@@ -27,7 +27,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
+use taranis_runtime::io::{Disk, Durability};
 
 use self::checksum::{Finding, SECTOR, check, sector_with};
 pub(crate) use self::{
@@ -38,7 +38,7 @@ pub(crate) use self::{
     inspect::inspect,
 };
 use super::{
-    file_writer::{AsyncFile, FileWriter, Step, WriteFailed, write_again},
+    file_writer::{FileWriter, Step, write_again},
     whole_file,
 };
 use crate::consensus::{
@@ -100,7 +100,7 @@ struct Candidate {
 /// It is owned by the consensus module's agent.
 #[derive(Debug)]
 pub(crate) struct NodeState {
-    writer: FileWriter<(Ticket, PendingWrite)>,
+    pub(crate) writer: FileWriter<(Ticket, PendingWrite)>,
     durability: Durability,
     /// The durability of the log's writes in this run.
     log_durability: Durability,
@@ -133,7 +133,7 @@ pub(crate) struct Levels {
 /// What a pending write stores. When the write completes, the election receives this value as proof
 /// that it is in the file.
 #[derive(Clone, Copy, Debug)]
-enum PendingWrite {
+pub(crate) enum PendingWrite {
     Candidate(i64),
     Entry(NodeStateEntry),
 }
@@ -321,30 +321,6 @@ impl NodeState {
         let sector = with_sync_flag(&sector, self.log_durability, self.lost);
         image[..SECTOR].copy_from_slice(self.sector.insert(sector));
         Step::Replace { image }
-    }
-}
-
-impl AsyncFile for NodeState {
-    fn take(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Option<Completion> {
-        self.writer.take(completion, files, blocking_ops)
-    }
-
-    fn work(
-        &mut self,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Result<usize, WriteFailed> {
-        self.writer.work(files, blocking_ops)
-    }
-
-    #[inline]
-    fn is_idle(&self) -> bool {
-        self.writer.is_idle()
     }
 }
 
