@@ -25,14 +25,6 @@ pub(super) struct Continuity {
 }
 
 impl Continuity {
-    pub(super) fn new(directory: &Path) -> Self {
-        Self {
-            is_diverged: false,
-            purged_by: Vec::new(),
-            writer: FileWriter::new(directory.to_owned(), FILE_NAME),
-        }
-    }
-
     pub(super) fn open(disk: &dyn Disk, directory: &Path) -> Self {
         let is_diverged = match read_existing(disk, &directory.join(FILE_NAME)) {
             Ok(file) => !file.is_empty(),
@@ -40,7 +32,8 @@ impl Continuity {
         };
         Self {
             is_diverged,
-            ..Self::new(directory)
+            purged_by: Vec::new(),
+            writer: FileWriter::new(directory.to_owned(), FILE_NAME),
         }
     }
 

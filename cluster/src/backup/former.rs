@@ -56,15 +56,6 @@ impl FormerCopy {
 }
 
 impl FormerCopies {
-    pub(super) fn new(directory: &Path) -> Self {
-        Self {
-            directory: directory.to_owned(),
-            copies: BTreeMap::new(),
-            expired: Vec::new(),
-            writer: None,
-        }
-    }
-
     /// Reads the files. A copy whose file is unreadable never expires.
     pub(super) fn open(disk: &dyn Disk, directory: &Path) -> Self {
         let files = disk.list(directory).unwrap_or_default().into_iter();
@@ -80,8 +71,10 @@ impl FormerCopies {
             Some((id, copy.ok()?))
         });
         Self {
+            directory: directory.to_owned(),
             copies: copies.collect(),
-            ..Self::new(directory)
+            expired: Vec::new(),
+            writer: None,
         }
     }
 

@@ -2,7 +2,7 @@
 //! distinguishes it from other clusters. The node then rejects responses from other clusters
 //! (09 §19.4 I).
 
-use taranis_runtime::io::{BlockingOps, Completion, FileOps};
+use taranis_runtime::io::{BlockingOps, FileOps};
 
 use super::error::BackupError;
 use crate::{
@@ -14,11 +14,11 @@ use crate::{
 };
 
 /// The identity of the cluster that is copied.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct BackupIdentity {
     identity: Option<Identity>,
-    /// The identity files. `None` if the application built the agent without `NodeBuilder`.
-    files: Option<IdentityFiles>,
+    /// They let the node reject other clusters after a restart too.
+    pub(super) files: IdentityFiles,
 }
 
 impl BackupIdentity {
@@ -26,7 +26,7 @@ impl BackupIdentity {
         files.store(files.claim(), BACKUP);
         Self {
             identity: files.claim().confirmed(),
-            files: Some(files),
+            files,
         }
     }
 
@@ -51,10 +51,6 @@ impl BackupIdentity {
         })
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.files.as_ref().is_none_or(IdentityFiles::is_idle)
-    }
-
     /// Advances the writes to the identity files, and stores the cluster's identity once it is
     /// known.
     pub(super) fn work(
@@ -62,26 +58,12 @@ impl BackupIdentity {
         operations: &mut FileOps,
         blocking_ops: &mut BlockingOps,
     ) -> Result<(), WriteFailed> {
-        let Some(files) = &mut self.files else {
-            return Ok(());
-        };
-        files.work(operations, blocking_ops)?;
+        self.files.work(operations, blocking_ops)?;
         if let Some(identity) = self.identity
-            && files.is_idle()
+            && self.files.is_idle()
         {
-            files.store(Claim::Confirmed(identity), BACKUP);
+            self.files.store(Claim::Confirmed(identity), BACKUP);
         }
         Ok(())
-    }
-
-    pub(super) fn take(
-        &mut self,
-        completion: Completion,
-        operations: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) {
-        if let Some(files) = &mut self.files {
-            files.take(completion, operations, blocking_ops);
-        }
     }
 }

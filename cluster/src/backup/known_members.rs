@@ -4,13 +4,13 @@
 
 use std::{io, path::Path};
 
-use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
+use taranis_runtime::io::Disk;
 
 use crate::{
     consensus::members::is_endpoint,
     storage::{
         damage,
-        file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
+        file_writer::{FileWriter, Step},
         whole_file::read_existing,
     },
 };
@@ -18,17 +18,16 @@ use crate::{
 const FILE_NAME: &str = "backup-members.txt";
 
 /// The consensus endpoints in the last list of members that the node has received.
-#[derive(Debug, Default)]
-pub(crate) struct KnownMembers {
+#[derive(Debug)]
+pub(super) struct KnownMembers {
     endpoints: Vec<String>,
-    /// The file's writer. `None` if the application built the agent without `NodeBuilder`.
-    writer: Option<FileWriter<()>>,
+    pub(super) writer: FileWriter<()>,
 }
 
 impl KnownMembers {
     /// Reads the file. A damaged one only causes a warning, because the configured members may
     /// suffice, and their first response replaces it.
-    pub(crate) fn open(disk: &dyn Disk, directory: &Path) -> Self {
+    pub(super) fn open(disk: &dyn Disk, directory: &Path) -> Self {
         let path = directory.join(FILE_NAME);
         let endpoints = match read_existing(disk, &path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -42,7 +41,7 @@ impl KnownMembers {
         });
         Self {
             endpoints: endpoints.unwrap_or_default(),
-            writer: Some(FileWriter::new(directory.to_owned(), FILE_NAME)),
+            writer: FileWriter::new(directory.to_owned(), FILE_NAME),
         }
     }
 
@@ -60,40 +59,10 @@ impl KnownMembers {
         if endpoints == self.endpoints {
             return false;
         }
-        if let Some(writer) = &mut self.writer {
-            let image = damage::with_line(&(endpoints.join("\n") + "\n")).into_bytes();
-            writer.stage([Step::Replace { image }], None);
-        }
+        let image = damage::with_line(&(endpoints.join("\n") + "\n")).into_bytes();
+        self.writer.stage([Step::Replace { image }], None);
         self.endpoints = endpoints;
         true
-    }
-
-    pub(super) fn is_idle(&self) -> bool {
-        self.writer.as_ref().is_none_or(FileWriter::is_idle)
-    }
-
-    /// Advances the write to the file.
-    pub(super) fn work(
-        &mut self,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Result<usize, WriteFailed> {
-        self.writer
-            .as_mut()
-            .map_or(Ok(0), |it| it.work(files, blocking_ops))
-    }
-
-    /// Takes a completion if it belongs to the file, and returns it otherwise.
-    pub(super) fn take(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Option<Completion> {
-        match &mut self.writer {
-            Some(writer) => writer.take(completion, files, blocking_ops),
-            None => Some(completion),
-        }
     }
 }
 
@@ -121,7 +90,7 @@ mod tests {
 
     #[test]
     fn configured_members_come_first_and_former_ones_last() {
-        let mut known = KnownMembers::default();
+        let mut known = KnownMembers::open(&disk_with("other", &[]), directory());
         let configured = decode(b"gone:1\nkept:1\n").unwrap();
         assert_eq!(known.merged_with(&configured), configured);
         assert!(known.replace(decode(b"new:1\nkept:1\n").unwrap()));

@@ -52,4 +52,4 @@ pub(crate) use agent::ClusterBackup;
 pub use context::{BackupContext, ReplayStart, SourceType};
 pub(crate) use counters::{BACKUP_DIVERGED, BACKUP_LAG, BackupState};
 pub use error::BackupError;
-pub(crate) use known_members::KnownMembers;
+pub(crate) use start::Contexts;

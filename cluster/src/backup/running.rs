@@ -22,7 +22,7 @@ use super::{
     retrieval::Retrieval,
     schedule::{NS_PER_MS, QuerySchedule},
     sources::{QueryContext, Sources},
-    start::{Contexts, Starting},
+    start::{Connected, Contexts, Starting},
     stored::StoredCopy,
     watch::{Doubt, Watch},
 };
@@ -108,28 +108,23 @@ enum Step {
 }
 
 impl Backup {
-    pub(super) fn new(
-        starting: &mut Starting,
-        archive: Box<ArchiveLink>,
-        counters: Counters,
-        mut sources: Sources,
-        stored: StoredCopy,
-        now: Now,
-    ) -> Self {
-        sources.seeks_seed =
-            stored.log().snapshot().is_none() && !starting.contexts.begins_at_snapshot();
-        let longest_ns = starting.contexts.backup.cool_down_interval.0;
-        let continuity = Continuity::new(&starting.contexts.module.dir);
+    pub(super) fn new(starting: Starting, connected: Connected, cycle: &mut Cycle<'_>) -> Self {
+        let (counters, answers, archive, response_channel) = connected;
+        let (contexts, stored) = (starting.contexts, starting.stored);
+        let members = (contexts.backup.endpoints(), starting.known);
+        let mut sources = Sources::new(answers, response_channel, members, cycle.rng);
+        sources.seeks_seed = stored.log().snapshot().is_none() && !contexts.begins_at_snapshot();
+        let longest_ns = contexts.backup.cool_down_interval.0;
         Self {
-            aeron: starting.aeron.clone(),
-            contexts: starting.contexts.clone(),
+            aeron: starting.aeron,
+            contexts,
             archive,
             counters,
             sources,
             stored,
-            continuity: mem::replace(&mut starting.continuity, continuity),
+            continuity: starting.continuity,
             restorable: None,
-            identity: mem::take(&mut starting.identity),
+            identity: starting.identity,
             step: Step::Query,
             live: None,
             watch: Watch::default(),
@@ -140,7 +135,7 @@ impl Backup {
             has_put_off_snapshot: false,
             output: OutputHistory::default(),
             backoff: RetryBackoff::forgiving(longest_ns / FIRST_PAUSE, longest_ns),
-            now,
+            now: cycle.now,
             faults: Vec::new(),
         }
     }
@@ -194,12 +189,13 @@ impl Backup {
         self.archive.close();
         self.counters.set_state(BackupState::Closed);
         self.write(cycle)?;
-        let are_notes_stored = self.continuity.writer.is_idle() && self.sources.known.is_idle();
-        Ok(self.stored.is_idle() && self.identity.is_idle() && are_notes_stored)
+        let are_notes_stored =
+            self.continuity.writer.is_idle() && self.sources.known.writer.is_idle();
+        Ok(self.stored.is_idle() && self.identity.files.is_idle() && are_notes_stored)
     }
 
     fn write(&mut self, cycle: &mut Cycle<'_>) -> Result<(), BackupError> {
-        let known = &mut self.sources.known;
+        let known = &mut self.sources.known.writer;
         let Queues {
             mail,
             files,
@@ -212,7 +208,7 @@ impl Backup {
                     self.continuity.writer.take(completion, files, blocking_ops)
                 && let Some(completion) = known.take(completion, files, blocking_ops)
             {
-                self.identity.take(completion, files, blocking_ops);
+                self.identity.files.take(completion, files, blocking_ops);
             }
         }
         known.work(files, blocking_ops)?;

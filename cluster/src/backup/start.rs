@@ -1,10 +1,8 @@
 //! The startup sequence of a backup node, which adds its counters, connects to its archive and
 //! subscribes to the members' responses.
 
-use std::mem;
-
 use taranis_archive::client::{ArchiveContext, Connect};
-use taranis_runtime::{clock::Now, config::Nanos, cycle::Cycle};
+use taranis_runtime::{clock::Now, config::Nanos, io::Disk};
 use taranis_transport::{
     client::{Aeron, ImageHandlers, Pending, Subscription},
     uri::{ChannelUri, UriError, keys},
@@ -18,8 +16,6 @@ use super::{
     former::FormerCopies,
     identity::BackupIdentity,
     known_members::KnownMembers,
-    running::Backup,
-    sources::Sources,
     stored::StoredCopy,
 };
 use crate::{
@@ -35,20 +31,23 @@ use crate::{
         channels::{destination, with_endpoint_if_none},
     },
     service::OutputSettings,
-    storage::recording_log::RecordingLog,
-    storage::space::DiskSpace,
+    storage::{identity_files::IdentityFiles, recording_log::RecordingLog, space::DiskSpace},
 };
 
 /// The backup node's settings, the cluster's settings and the archive login.
-#[derive(Clone, Debug)]
-pub(super) struct Contexts {
-    pub(super) backup: BackupContext,
-    pub(super) module: ModuleContext,
-    pub(super) archive: ArchiveLogin,
-    pub(super) output: OutputSettings,
-    pub(super) space: DiskSpace,
-    /// Credentials for members, which override those in the settings.
-    pub(super) credentials: Option<Credentials>,
+#[derive(Debug)]
+pub(crate) struct Contexts {
+    pub(crate) backup: BackupContext,
+    /// It supplies the cluster's id, streams and directory.
+    pub(crate) module: ModuleContext,
+    /// The login for the local archive and the members' archives.
+    pub(crate) archive: ArchiveLogin,
+    /// How long the copies of the output streams are kept.
+    pub(crate) output: OutputSettings,
+    /// The directories whose disks the node reports to the members when they are full.
+    pub(crate) space: DiskSpace,
+    /// Credentials for members and their challenges, which override those in the settings.
+    pub(crate) credentials: Option<Credentials>,
 }
 
 impl Contexts {
@@ -97,11 +96,9 @@ impl Contexts {
 pub(super) struct Starting {
     pub(super) aeron: Aeron,
     pub(super) contexts: Contexts,
-    log: Option<Box<RecordingLog>>,
-    pub(super) former: FormerCopies,
+    pub(super) stored: StoredCopy,
     pub(super) continuity: Continuity,
     pub(super) identity: BackupIdentity,
-    pub(super) store: Store,
     pub(super) known: KnownMembers,
     /// The pending requests for the counters, the subscription and the archive session. `None`
     /// until the first duty cycle.
@@ -116,7 +113,7 @@ struct Connecting {
 }
 
 /// The counters, response subscription, archive session and resolved response channel.
-type Connected = (Counters, Subscription, Box<ArchiveLink>, String);
+pub(super) type Connected = (Counters, Subscription, Box<ArchiveLink>, String);
 
 impl Connecting {
     /// Polls the requests, and returns the resources once all are ready.
@@ -151,48 +148,44 @@ impl Connecting {
 }
 
 impl Starting {
-    pub(super) fn new(aeron: Aeron, contexts: Contexts, log: RecordingLog) -> Self {
-        Self {
-            former: FormerCopies::new(&contexts.module.dir),
-            continuity: Continuity::new(&contexts.module.dir),
+    /// Reads what earlier processes have stored. This function blocks.
+    pub(super) fn open(
+        aeron: Aeron,
+        contexts: Contexts,
+        disk: &dyn Disk,
+        log: RecordingLog,
+        identity: IdentityFiles,
+    ) -> Result<Self, BackupError> {
+        let directory = &contexts.module.dir;
+        let store = Store::open(disk, directory, &log);
+        let known = KnownMembers::open(disk, directory);
+        if contexts.backup.endpoints().is_empty() {
+            return Err(BackupError::NotSet {
+                key: "consensus_endpoints",
+                allowed: "endpoints host:port, joined by commas",
+            });
+        }
+        Ok(Self {
+            identity: BackupIdentity::stored_in(identity),
+            stored: StoredCopy::new(Box::new(log), store, FormerCopies::open(disk, directory)),
+            continuity: Continuity::open(disk, directory),
+            known,
             aeron,
             contexts,
-            log: Some(Box::new(log)),
-            identity: BackupIdentity::default(),
-            store: Store::default(),
-            known: KnownMembers::default(),
             connecting: None,
-        }
+        })
     }
 
-    /// Advances the startup, and returns the running backup once it can query members.
-    pub(super) fn work(
-        &mut self,
-        cycle: &mut Cycle<'_>,
-    ) -> Result<Option<Box<Backup>>, BackupError> {
+    /// Advances the startup, and returns its resources once the backup can query members.
+    pub(super) fn poll(&mut self, now: Now) -> Result<Option<Connected>, BackupError> {
         if self.aeron.is_closed() {
             return Err(ModuleError::AeronClosed.into());
         }
-        let now = cycle.now;
         let Some(connecting) = &mut self.connecting else {
             self.connecting = Some(Box::new(self.connect(now)?));
             return Ok(None);
         };
-        let connected = connecting.poll(&self.aeron, now)?;
-        let Some((counters, answers, archive, response_channel)) = connected else {
-            return Ok(None);
-        };
-        let log = self.log.take().ok_or(ModuleError::AeronClosed)?;
-        let endpoints = self.contexts.backup.endpoints();
-        let known = mem::take(&mut self.known);
-        let sources = Sources::new(answers, response_channel, (endpoints, known), cycle.rng);
-        let former = mem::replace(
-            &mut self.former,
-            FormerCopies::new(&self.contexts.module.dir),
-        );
-        let stored = StoredCopy::new(log, mem::take(&mut self.store), former);
-        let backup = Backup::new(self, archive, counters, sources, stored, now);
-        Ok(Some(Box::new(backup)))
+        connecting.poll(&self.aeron, now)
     }
 
     fn connect(&self, now: Now) -> Result<Connecting, BackupError> {

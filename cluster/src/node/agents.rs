@@ -33,8 +33,8 @@ use super::{
     settings::NodeSettings,
 };
 use crate::{
-    archive_ops::{login::Credentials, store::Store},
-    backup::ClusterBackup,
+    archive_ops::login::{ArchiveLogin, Credentials},
+    backup::{ClusterBackup, Contexts},
     consensus::codecs::mark::ClusterComponentType,
     module::{ConsensusModule, Departure, Embedding, ModuleError, ModuleFiles, SingleRead},
     service::{ClusteredService, ServiceContainer, ServiceContext, mark_spec},
@@ -281,18 +281,17 @@ pub(super) fn backup(
         path: context.dir.join(layout::FILE_NAME),
         cause: cause.into(),
     })?;
-    let store = Store::open(&*environment.disk, &context.dir, &log);
-    let known = crate::backup::KnownMembers::open(&*environment.disk, &context.dir);
-    let contexts = (settings.backup.clone(), context, archive);
-    let backup = ClusterBackup::new(aeron, contexts, log, Some(mark))?
-        .with_identity(identity)
-        .with_store(store)
-        .with_known_members(known)
-        .with_past(&*environment.disk)
-        .with_disk_space(super::admin::disk_space(settings))
-        .with_output(settings.output.for_archive(&settings.archive.storage.dir))
-        .with_credentials(start.credentials.to_members.clone())
-        .with_archive_credentials(start.credentials.to_archives.clone());
+    let mut archive = ArchiveLogin::new(archive);
+    archive.set_credentials(start.credentials.to_archives.clone());
+    let contexts = Contexts {
+        backup: settings.backup.clone(),
+        module: context,
+        archive,
+        space: super::admin::disk_space(settings),
+        output: settings.output.for_archive(&settings.archive.storage.dir),
+        credentials: start.credentials.to_members.clone(),
+    };
+    let backup = ClusterBackup::new(aeron, contexts, &*environment.disk, log, identity, mark)?;
     let agents: Agents = vec![
         ("consensus-client", Box::new(conductor)),
         (MODULE_ROLE, Box::new(backup)),
