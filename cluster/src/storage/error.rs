@@ -1,6 +1,9 @@
 //! The errors of reading and replacing a node's files at start.
 
-use std::path::PathBuf;
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 /// A file that cannot be used. The consensus module reports it as the `ModuleError` of that name.
 #[derive(Debug)]
@@ -14,4 +17,14 @@ pub(crate) enum StorageError {
         cluster_dir: String,
         archive_dir: String,
     },
+}
+
+impl StorageError {
+    /// Returns the conversion of an I/O error about the file at `path`.
+    pub(super) fn at(path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |error| Self::File {
+            path: path.to_owned(),
+            cause: error.into(),
+        }
+    }
 }

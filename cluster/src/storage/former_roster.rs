@@ -46,10 +46,7 @@ pub(crate) fn recall(
             let file = damage::with_line(&text);
             whole_file::replace(disk, directory, FILE_NAME, file.as_bytes())?;
         }
-        _ => (disk.remove(&path)).map_err(|error| StorageError::File {
-            path,
-            cause: error.into(),
-        })?,
+        _ => disk.remove(&path).map_err(StorageError::at(&path))?,
     }
     Ok(found)
 }

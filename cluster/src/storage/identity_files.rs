@@ -322,10 +322,7 @@ fn content_of(copies: &[Stored], at: usize) -> Content {
 impl Stored {
     fn read(disk: &dyn Disk, directory: &Path) -> Result<Self, StorageError> {
         let path = directory.join(FILE_NAME);
-        let file = damage::read(disk, &path).map_err(|error| StorageError::File {
-            path,
-            cause: error.into(),
-        })?;
+        let file = damage::read(disk, &path).map_err(StorageError::at(&path))?;
         let (content, condition) = match file {
             None => (Some(Content::default()), Condition::NoChecksum),
             Some(file) if damage::before_line(&file).is_some() => {

@@ -26,13 +26,8 @@ pub(crate) fn text_of(members: &Members) -> String {
 /// Returns the stored ids, or `None` if the file is missing or damaged. This function blocks.
 pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> Result<Option<String>, StorageError> {
     let path = directory.join(FILE_NAME);
-    let file = match damage::read(disk, &path) {
-        Ok(None) => return Ok(None),
-        Ok(Some(file)) => file,
-        Err(error) => {
-            let cause = error.into();
-            return Err(StorageError::File { path, cause });
-        }
+    let Some(file) = damage::read(disk, &path).map_err(StorageError::at(&path))? else {
+        return Ok(None);
     };
     let decode = |file: &[u8]| {
         let line = str::from_utf8(damage::before_line(file)?)
@@ -56,10 +51,7 @@ pub(crate) fn write(
 ) -> Result<(), StorageError> {
     let path = directory.join(FILE_NAME);
     let Some(members) = members else {
-        return disk.remove(&path).map_err(|error| StorageError::File {
-            path,
-            cause: error.into(),
-        });
+        return disk.remove(&path).map_err(StorageError::at(&path));
     };
     let file = damage::with_line(&format!("members={}\n", text_of(members)));
     // A node must be able to restart on a full disk.

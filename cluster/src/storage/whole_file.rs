@@ -46,10 +46,7 @@ pub(super) fn replace(
     bytes: &[u8],
 ) -> Result<(), StorageError> {
     let path = directory.join(name);
-    replace_at(disk, &path, bytes).map_err(|error| StorageError::File {
-        path,
-        cause: error.into(),
-    })
+    replace_at(disk, &path, bytes).map_err(StorageError::at(&path))
 }
 
 pub(super) fn replace_at(disk: &mut dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
