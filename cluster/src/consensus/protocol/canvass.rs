@@ -234,27 +234,18 @@ pub(crate) fn nominate_done(
     let Some((_, term)) = nominate.proposing.filter(|&(own, _)| own == ticket) else {
         return State::Nominate(nominate);
     };
-    match outcome {
-        Outcome::Proposed(_) => {
-            let own = turn.common.own;
-            turn.common.members[own].vote = Some((term, true));
-            if let Some(called) = nominate.called {
-                turn.common.members[called.by].vote = Some((term, true));
-                turn.common.called = Some(called);
-            }
-            turn.enter(
-                Code::Nominate,
-                State::CandidateBallot(CandidateBallot { term }),
-                Reason::Standing,
-            )
-        }
-        Outcome::Done
-        | Outcome::Failed
-        | Outcome::Written(_)
-        | Outcome::TermHistoryWritten(_)
-        | Outcome::TermHistoryChecked(_)
-        | Outcome::Published { .. }
-        | Outcome::Joined { .. }
-        | Outcome::Replicated => turn.enter_init(Code::Nominate, Reason::Failed),
+    if !matches!(outcome, Outcome::Proposed(_)) {
+        return turn.enter_init(Code::Nominate, Reason::Failed);
     }
+    let own = turn.common.own;
+    turn.common.members[own].vote = Some((term, true));
+    if let Some(called) = nominate.called {
+        turn.common.members[called.by].vote = Some((term, true));
+        turn.common.called = Some(called);
+    }
+    turn.enter(
+        Code::Nominate,
+        State::CandidateBallot(CandidateBallot { term }),
+        Reason::Standing,
+    )
 }

@@ -53,16 +53,7 @@ pub(crate) enum State {
 impl State {
     /// Returns whether this member is a candidate or a leader, or is about to become one.
     pub(crate) const fn stands_or_leads(&self) -> bool {
-        matches!(
-            self,
-            Self::Nominate(_)
-                | Self::CandidateBallot(_)
-                | Self::LeaderLogReplication(_)
-                | Self::LeaderReplay(_)
-                | Self::LeaderInit(_)
-                | Self::LeaderReady(_)
-                | Self::Closed(Closed::Leader(_))
-        )
+        matches!(self, Self::Nominate(_) | Self::CandidateBallot(_)) || self.leading().is_some()
     }
 
     /// Returns the state's code in the election state counter.
