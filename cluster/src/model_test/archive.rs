@@ -187,11 +187,7 @@ impl World {
     /// Receives the next frames of the live log or a catch-up replay, if the leader still publishes
     /// the session.
     pub(crate) fn read_log(&mut self, index: usize) {
-        let Some(mut reading) = self.members[index]
-            .process
-            .as_ref()
-            .and_then(|process| process.reading)
-        else {
+        let Some(mut reading) = self.members[index].reading() else {
             return;
         };
         let leader = reading.leader;
@@ -271,7 +267,7 @@ impl ModelMember {
         owners.is_some_and(|(own, expected)| own != expected)
     }
 
-    fn publishes(&self, log_session_id: i32) -> bool {
+    pub(crate) fn publishes(&self, log_session_id: i32) -> bool {
         self.process
             .as_ref()
             .is_some_and(|process| process.publishing == Some(log_session_id))

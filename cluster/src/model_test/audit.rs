@@ -66,14 +66,12 @@ impl Audit {
     /// Records the basis of the commit, if `effect` is a commit by a leader.
     pub(crate) fn on_effect(&mut self, members: &[ModelMember], index: usize, effect: &Effect) {
         let leader = &members[index];
-        let process = leader.process.as_ref();
-        let Some(leading) = process.and_then(|process| process.state.leading()) else {
+        let Some(term) = leader.leading_term() else {
             return;
         };
         let Some(position) = committed_by(leader, effect) else {
             return;
         };
-        let term = leading.term;
         let counted: Vec<CountedPosition> = members
             .iter()
             .filter_map(|member| counted(leader, term, member))

@@ -5,6 +5,7 @@
 //! a sequence only once in thousands of runs.
 
 use super::{
+    member::ModelMember,
     random::{isolate, start, wipe},
     world::World,
 };
@@ -93,16 +94,8 @@ fn is_at(world: &World, member: usize, cue: Code) -> bool {
 }
 
 fn begin(world: &mut World) -> Option<FaultSchedule> {
-    if world.members.len() < 2 {
-        return None;
-    }
-    let leads = |index: &usize| {
-        world.members[*index]
-            .process
-            .as_ref()
-            .is_some_and(|process| process.state.leading().is_some())
-    };
-    let old = (0..world.members.len()).find(leads)?;
+    let leads = |member: &ModelMember| member.leading_term().is_some();
+    let old = world.members.iter().position(leads)?;
     let rival = (old + 1 + world.rng.index(world.members.len() - 1)) % world.members.len();
     world.note(old, "muted");
     world.network.join_all();

@@ -4,7 +4,7 @@
 use taranis_runtime::config::Nanos;
 
 use super::{
-    member::{ModelMember, Process},
+    member::ModelMember,
     world::{ROUND_NS, World},
 };
 use crate::{consensus::rules::Rules, module::ModuleContext};
@@ -100,6 +100,5 @@ fn pause_in(mut world: World, cuts: &Cuts, leader: usize, rounds: u64) -> (u64, 
 
 /// Returns whether `member` is an established leader or follower with intact state.
 fn is_in(member: &ModelMember) -> bool {
-    let is_whole = |process: &Process| !process.common.is_impaired();
-    member.is_settled().is_some() && member.process.as_ref().is_some_and(is_whole)
+    member.is_settled().is_some() && member.is_whole()
 }

@@ -239,30 +239,46 @@ impl ModelMember {
         }
     }
 
+    /// Returns the member's term and whether it leads, if its election has completed.
     pub(crate) fn is_settled(&self) -> Option<(i64, bool)> {
-        let process = self.process.as_ref()?;
-        match &process.state {
-            State::Closed(Closed::Leader(leading)) => Some((leading.term, true)),
-            State::Closed(Closed::Follower(following)) => Some((following.term, false)),
-            State::Closed(Closed::Stopped(_))
-            | State::Init(_)
-            | State::Canvass(_)
-            | State::Nominate(_)
-            | State::CandidateBallot(_)
-            | State::FollowerBallot
-            | State::LeaderLogReplication(_)
-            | State::LeaderReplay(_)
-            | State::LeaderInit(_)
-            | State::LeaderReady(_)
-            | State::FollowerLogReplication(_)
-            | State::FollowerReplay(_)
-            | State::FollowerCatchupInit(_)
-            | State::FollowerCatchupAwait(_)
-            | State::FollowerCatchup(_)
-            | State::FollowerLogInit(_)
-            | State::FollowerLogAwait(_)
-            | State::FollowerReady(_) => None,
+        let State::Closed(closed) = &self.process.as_ref()?.state else {
+            return None;
+        };
+        match closed {
+            Closed::Leader(leading) => Some((leading.term, true)),
+            Closed::Follower(following) => Some((following.term, false)),
+            Closed::Stopped(_) => None,
         }
+    }
+
+    /// Returns whether the member leads, and its election has completed.
+    pub(crate) fn leads(&self) -> bool {
+        matches!(self.is_settled(), Some((_, true)))
+    }
+
+    /// Returns the member's term if it is in any of the leader states.
+    pub(crate) fn leading_term(&self) -> Option<i64> {
+        Some(self.process.as_ref()?.state.leading()?.term)
+    }
+
+    /// Returns whether the member runs, and is not recovering from lost votes or log data.
+    pub(crate) fn is_whole(&self) -> bool {
+        let process = self.process.as_ref();
+        process.is_some_and(|process| !process.common.is_impaired())
+    }
+
+    /// Returns the position up to which the member has applied the log, or 0 if it is down.
+    pub(crate) fn applied(&self) -> i64 {
+        self.process.as_ref().map_or(0, |process| process.applied)
+    }
+
+    /// Returns the member's subscription to a leader's log.
+    pub(crate) fn reading(&self) -> Option<LogSubscription> {
+        self.process.as_ref()?.reading
+    }
+
+    pub(crate) fn reading_mut(&mut self) -> Option<&mut LogSubscription> {
+        self.process.as_mut()?.reading.as_mut()
     }
 
     /// Returns whether `effect` is a blocking operation, which is queued and completes later.

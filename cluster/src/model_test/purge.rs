@@ -49,7 +49,7 @@ impl Purges {
     pub(crate) fn purge_now(world: &mut World, index: usize) {
         let planted = world.planted == Some(Planted::PurgesApplied);
         let member = &mut world.members[index];
-        let applied = member.process.as_ref().map_or(0, |process| process.applied);
+        let applied = member.applied();
         let before = member.disk.log.start;
         member.disk.purge();
         if planted && applied > 0 {
@@ -112,8 +112,7 @@ impl SnapshotInstall {
         let Some(restoring) = process.and_then(|process| process.restoring) else {
             return;
         };
-        let is_leader = |member: &ModelMember| member.settings.member_id == restoring.leader;
-        let Some(source) = world.members.iter().position(is_leader) else {
+        let Some(source) = world.index_of(restoring.leader) else {
             return;
         };
         let is_up = world.network.is_up(source, index) && world.network.is_up(index, source);

@@ -7,14 +7,8 @@
 use std::collections::BTreeSet;
 
 use super::{
-    archive::Planted,
-    audit::Audit,
-    disk::Disk,
-    fault_schedule,
-    history::Violation,
-    reads::Reads,
-    transfer::LeadershipTransfer,
-    world::{Edge, World},
+    archive::Planted, audit::Audit, disk::Disk, fault_schedule, history::Violation,
+    member::ModelMember, reads::Reads, transfer::LeadershipTransfer, world::World,
 };
 use crate::consensus::{protocol::Code, rules::Rules};
 
@@ -194,9 +188,7 @@ pub(super) fn walk(
     report.restored += world.restored;
     report.replaced += world.replaced;
     report.transfers += world.transfers;
-    report
-        .edges
-        .extend(world.edges.iter().copied().collect::<BTreeSet<Edge>>());
+    report.edges.extend(&world.edges);
     if let Some(violation) = world.history.violation {
         report.broken.push((seed, violation));
         if let (Some(audit), Some(trace)) = (&world.audit, &mut world.trace) {
@@ -212,7 +204,7 @@ const MOVE_ONE_IN: u64 = 60;
 /// Stops a random member, and starts the other implementation on its files.
 fn move_one(plan: &Plan, world: &mut World) {
     let index = world.rng.index(plan.members);
-    let run_java = |member: &super::member::ModelMember| member.settings.rules == Rules::Aeron;
+    let run_java = |member: &ModelMember| member.settings.rules == Rules::Aeron;
     let others = world
         .members
         .iter()
@@ -420,15 +412,11 @@ pub(super) fn wipe(world: &mut World, index: usize) {
 }
 
 pub(super) fn are_others_intact(world: &World, index: usize) -> bool {
-    let whole = |member: &super::member::ModelMember| {
+    let whole = |member: &ModelMember| {
         let is_marked = member.disk.entry.is_some_and(|entry| entry.impaired)
             || member.disk.candidate.is_none()
             || member.disk.is_torn();
-        !is_marked
-            && member
-                .process
-                .as_ref()
-                .is_none_or(|process| !process.common.is_impaired())
+        !is_marked && (member.process.is_none() || member.is_whole())
     };
     world
         .members
@@ -466,24 +454,10 @@ fn converge(plan: &Plan, world: &mut World) -> u64 {
 }
 
 pub(super) fn has_converged(world: &World, before: i64) -> bool {
-    let term = world.members[0].is_settled().map(|(term, _)| term);
-    let same_term = term.is_some()
-        && world
-            .members
-            .iter()
-            .all(|member| member.is_settled().map(|(term, _)| term) == term);
-    let applied = |member: &super::member::ModelMember| {
-        member.process.as_ref().map_or(0, |process| process.applied)
+    let term_of = |member: &ModelMember| member.is_settled().map(|(term, _)| term);
+    let term = term_of(&world.members[0]);
+    let is_current = |member: &ModelMember| {
+        term_of(member) == term && member.applied() > before && member.is_whole()
     };
-    let is_whole = |member: &super::member::ModelMember| {
-        member
-            .process
-            .as_ref()
-            .is_some_and(|process| !process.common.is_impaired())
-    };
-    same_term
-        && world
-            .members
-            .iter()
-            .all(|member| applied(member) > before && is_whole(member))
+    term.is_some() && world.members.iter().all(is_current)
 }

@@ -133,7 +133,7 @@ impl ScriptRunner {
             "append" => {
                 let (index, length) = (self.member(words)?, words.number()?);
                 let member = &self.world.members[index];
-                if member.process.is_none() || matches!(member.is_settled(), Some((_, true))) {
+                if member.process.is_none() || member.leads() {
                     self.world.push_block(index, length, None);
                 } else {
                     self.lines.push(format!("{} does not lead", index + 1));
@@ -245,13 +245,13 @@ impl ScriptRunner {
         let member = &self.world.members[index];
         let process = member.process.as_ref();
         Ok(match condition {
-            "leads" => matches!(member.is_settled(), Some((_, true))),
+            "leads" => member.leads(),
             "follows" => matches!(member.is_settled(), Some((_, false))),
             "applied" => process.is_some_and(|process| process.applied >= number),
             "recorded" => member.disk.log.end() >= number,
             "term" => member.disk.term_history.last_term() >= number,
             "state" => process.is_some_and(|process| process.state.code().name() == argument),
-            "whole" => process.is_some_and(|process| !process.common.is_impaired()),
+            "whole" => member.is_whole(),
             _ => {
                 return Err(
                     "a condition is leads, follows, applied, recorded, term, state or whole",

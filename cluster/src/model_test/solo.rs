@@ -21,7 +21,7 @@
 
 use super::{
     disk::{Disk, TERM_EVENT_LENGTH},
-    member::ModelMember,
+    member::{LogSubscription, ModelMember, Process},
     show,
     words::{Parsed, ScriptError, Words},
 };
@@ -132,11 +132,7 @@ impl SingleCoreRunner {
             }
             "closed" => {
                 let end_of_stream = words.flag("eos");
-                let reading = self
-                    .process()?
-                    .reading
-                    .as_mut()
-                    .ok_or("no image has joined")?;
+                let reading = self.reading("no image has joined")?;
                 (reading.closed, reading.end_of_stream) = (true, end_of_stream);
                 Ok(())
             }
@@ -213,29 +209,26 @@ impl SingleCoreRunner {
         Ok(())
     }
 
-    fn process(&mut self) -> Parsed<&mut super::member::Process> {
+    fn process(&mut self) -> Parsed<&mut Process> {
         self.member
             .process
             .as_mut()
             .ok_or("the process has not started")
     }
 
+    /// Returns the subscription to the log, or the error `missing`.
+    fn reading(&mut self, missing: &'static str) -> Parsed<&mut LogSubscription> {
+        self.process()?.reading.as_mut().ok_or(missing)
+    }
+
     fn join_ticket(&mut self) -> Parsed<Ticket> {
-        let reading = self
-            .process()?
-            .reading
-            .as_mut()
-            .ok_or("nothing is joining")?;
+        let reading = self.reading("nothing is joining")?;
         let (ticket, _) = reading.joining.take().ok_or("nothing is joining")?;
         Ok(ticket)
     }
 
     fn joined(&mut self, ticket: Ticket) -> Parsed<()> {
-        let reading = self
-            .process()?
-            .reading
-            .as_mut()
-            .ok_or("nothing is joining")?;
+        let reading = self.reading("nothing is joining")?;
         reading.joined = true;
         self.input(ExecutorInput::Done(
             ticket,
@@ -433,18 +426,12 @@ impl SingleCoreRunner {
             self.replication = Some((ticket, to));
         } else if let Effect::TakeSnapshot { ticket, .. } = *effect {
             self.replication = Some((ticket, 0));
-        }
-        let Some(process) = &mut self.member.process else {
-            return;
-        };
-        if let (
-            Effect::JoinLog {
-                ticket, position, ..
-            },
-            Some(reading),
-        ) = (effect, &mut process.reading)
+        } else if let Effect::JoinLog {
+            ticket, position, ..
+        } = *effect
+            && let Some(reading) = self.member.reading_mut()
         {
-            reading.joining = Some((*ticket, *position));
+            reading.joining = Some((ticket, position));
         }
     }
 

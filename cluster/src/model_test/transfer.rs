@@ -21,7 +21,7 @@ impl LeadershipTransfer {
         let members = world.members.len();
         let to = (world.rng.one_in(2))
             .then(|| world.members[world.rng.index(members)].settings.member_id);
-        let leads = |index: &usize| matches!(world.members[*index].is_settled(), Some((_, true)));
+        let leads = |index: &usize| world.members[*index].leads();
         let leaders: Vec<usize> = (0..members).filter(leads).collect();
         for index in leaders {
             Self::begin_on(world, index, to);
@@ -39,7 +39,7 @@ impl LeadershipTransfer {
 
     /// Runs one round of the leadership transfer of member `index`, if it has one.
     pub(crate) fn work(world: &mut World, index: usize) {
-        let leads = matches!(world.members[index].is_settled(), Some((_, true)));
+        let leads = world.members[index].leads();
         let log_position = world.members[index].disk.log.end();
         let Some(process) = &mut world.members[index].process else {
             return;

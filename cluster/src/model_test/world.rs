@@ -129,6 +129,11 @@ impl World {
         i64::try_from(self.round).unwrap_or(i64::MAX / ROUND_NS) * ROUND_NS
     }
 
+    pub(crate) fn index_of(&self, id: i32) -> Option<usize> {
+        let has_id = |member: &ModelMember| member.settings.member_id == id;
+        self.members.iter().position(has_id)
+    }
+
     pub(crate) fn start(&mut self, index: usize) {
         let now_ns = self.now_ns();
         if self.members[index].process.is_none() {
@@ -267,13 +272,33 @@ impl World {
                 self.history.stopped(self.members[index].settings.member_id);
                 self.note(index, &fatal.to_string());
             }
+            Effect::Replicate {
+                ticket, leader, to, ..
+            } => {
+                if let Some(source) = self.index_of(leader) {
+                    self.request_replication(index, ticket, source, to);
+                }
+            }
+            Effect::TakeSnapshot {
+                ticket,
+                leader,
+                committed,
+            } => SnapshotInstall::request(self, index, ticket, (leader, committed)),
+            Effect::JoinLog {
+                ticket, position, ..
+            } => {
+                if let Some(reading) = self.members[index].reading_mut() {
+                    reading.joining = Some((ticket, position));
+                }
+            }
+            Effect::AddLiveDestination | Effect::RemoveCatchupDestination => {
+                if let Some(reading) = self.members[index].reading_mut() {
+                    reading.live |= effect == Effect::AddLiveDestination;
+                    reading.catchup &= effect != Effect::RemoveCatchupDestination;
+                }
+            }
             Effect::SetRole(_)
-            | Effect::Replicate { .. }
             | Effect::StopReplication
-            | Effect::TakeSnapshot { .. }
-            | Effect::JoinLog { .. }
-            | Effect::AddLiveDestination
-            | Effect::RemoveCatchupDestination
             | Effect::StartCatchup { .. }
             | Effect::StopCatchup { .. }
             | Effect::Report(_)
@@ -288,42 +313,8 @@ impl World {
             | Effect::JoinAsLeader { .. }
             | Effect::AppendTermEvent { .. }
             | Effect::Replay { .. }
-            | Effect::SubscribeLog { .. } => self.take_log_effect(index, &effect),
+            | Effect::SubscribeLog { .. } => {}
         }
-    }
-
-    fn take_log_effect(&mut self, index: usize, effect: &Effect) {
-        if let Effect::Replicate {
-            ticket, leader, to, ..
-        } = *effect
-        {
-            let is_leader = |member: &ModelMember| member.settings.member_id == leader;
-            if let Some(source) = self.members.iter().position(is_leader) {
-                self.request_replication(index, ticket, source, to);
-            }
-        }
-        if let Effect::TakeSnapshot {
-            ticket,
-            leader,
-            committed,
-        } = *effect
-        {
-            SnapshotInstall::request(self, index, ticket, (leader, committed));
-        }
-        let Some(process) = &mut self.members[index].process else {
-            return;
-        };
-        let Some(reading) = &mut process.reading else {
-            return;
-        };
-        if let Effect::JoinLog {
-            ticket, position, ..
-        } = *effect
-        {
-            reading.joining = Some((ticket, position));
-        }
-        reading.live |= *effect == Effect::AddLiveDestination;
-        reading.catchup &= *effect != Effect::RemoveCatchupDestination;
     }
 
     fn entered(&mut self, index: usize, from: Code, to: Code, reason: &str) {
@@ -443,12 +434,7 @@ impl World {
         else {
             return;
         };
-        let publishes = |member: &ModelMember| {
-            member
-                .process
-                .as_ref()
-                .is_some_and(|process| process.publishing == Some(log_session_id))
-        };
+        let publishes = |member: &ModelMember| member.publishes(log_session_id);
         let leader = self.members.iter().position(publishes).unwrap_or(index);
         if let Some(process) = &mut self.members[index].process {
             process.subscribe(source, log_session_id, leader);
@@ -491,7 +477,7 @@ impl World {
             return false;
         };
         let reads = |member: &ModelMember| {
-            let reading = member.process.as_ref().and_then(|process| process.reading);
+            let reading = member.reading();
             reading.is_some_and(|reading| reading.joined && reading.log_session_id == session)
         };
         let is_alone = process.is_some_and(|process| process.common.is_only_voter());
@@ -511,7 +497,7 @@ impl World {
     fn append_as_leader(&mut self, index: usize) {
         let process = self.members[index].process.as_ref();
         let stays = process.is_some_and(|process| process.handing_over.is_none());
-        let leads = matches!(self.members[index].is_settled(), Some((_, true)));
+        let leads = self.members[index].leads();
         if leads && stays && self.rng.one_in(self.append_one_in) {
             let length = 32 * (1 + i64::try_from(self.rng.below(4)).unwrap_or(0));
             self.push_block(index, length, None);

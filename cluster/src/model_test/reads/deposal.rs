@@ -36,7 +36,7 @@ impl Deposal {
     ) -> Option<Self> {
         let next = match current {
             None if rng.one_in(BEGINS_ONE_IN) => Self {
-                isolated: world.members.iter().position(leads)?,
+                isolated: world.members.iter().position(ModelMember::leads)?,
                 has_successor: false,
                 until: world.round + ELECTION_ROUNDS,
             },
@@ -78,7 +78,7 @@ impl Deposal {
     fn succeed(self, wipes: bool, rng: &mut Rng, world: &mut World) -> Option<Self> {
         let applied = |member: &ModelMember| member.process.as_ref().map(|it| it.applied);
         let old = applied(&world.members[self.isolated]);
-        let is_ahead = |member: &ModelMember| leads(member) && applied(member) > old;
+        let is_ahead = |member: &ModelMember| member.leads() && applied(member) > old;
         let successor = world.members.iter().position(is_ahead)?;
         let is_other = |index: &usize| *index != successor && *index != self.isolated;
         let voter = (0..world.members.len()).find(is_other)?;
@@ -96,8 +96,4 @@ impl Deposal {
             until: world.round + LINGER_ROUNDS,
         })
     }
-}
-
-fn leads(member: &ModelMember) -> bool {
-    matches!(member.is_settled(), Some((_, true)))
 }

@@ -232,7 +232,7 @@ impl Reads {
     }
 
     fn set_timeout(&mut self, member: &mut ModelMember) {
-        let leads = matches!(member.is_settled(), Some((_, true)));
+        let leads = member.leads();
         let timeout_ns = &mut member.settings.leader_heartbeat_timeout_ns;
         let usual_ns = *self.timeout_ns.get_or_insert(*timeout_ns);
         *timeout_ns = usual_ns * if leads { self.slowness } else { 1 };
@@ -304,11 +304,7 @@ impl Reads {
     }
 
     fn send(&mut self, world: &World, from: usize, id: i32, message: ReadMessage) {
-        let Some(to) = world
-            .members
-            .iter()
-            .position(|it| it.settings.member_id == id)
-        else {
+        let Some(to) = world.index_of(id) else {
             return;
         };
         if !world.network.is_up(from, to) || self.rng.one_in(world.network.loss) {

@@ -11,8 +11,7 @@ fn established(members: usize) -> (World, usize) {
     let mut world = World::new(members, Rules::Strict, 1);
     (0..members).for_each(|index| world.start(index));
     (0..200).for_each(|_| world.run_round());
-    let leads = |member: &ModelMember| matches!(member.is_settled(), Some((_, true)));
-    let leader = world.members.iter().position(leads).unwrap();
+    let leader = world.members.iter().position(ModelMember::leads).unwrap();
     (world, leader)
 }
 

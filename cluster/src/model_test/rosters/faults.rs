@@ -160,7 +160,7 @@ pub(super) fn fail_power(world: &mut World, index: usize) {
 /// Asks each leader for a random change of one member, or for a replacement.
 fn request(world: &mut World) {
     for index in 0..world.members.len() {
-        if !matches!(world.members[index].is_settled(), Some((_, true))) {
+        if !world.members[index].leads() {
             continue;
         }
         // A pending promotion delays every demotion, so most requests wait for the earlier ones.

@@ -254,7 +254,7 @@ fn receive(world: &mut World, flight: Flight) {
         world.members[flight.from].settings.member_id,
     );
     let ignores_term = has_flaw(world, Flaw::VersionBeatsTerm);
-    let leads = matches!(world.members[flight.to].is_settled(), Some((_, true)));
+    let leads = world.members[flight.to].leads();
     let ignores_old_disks = has_flaw(world, Flaw::OldDiskIgnored) && !leads;
     let Some(process) = observed(world, flight.to) else {
         return;
@@ -317,8 +317,7 @@ fn perform_all(world: &mut World, index: usize) {
                 send(world, index, to, hello);
             }
             Action::SendRoster { to, is_settled } => {
-                let process = world.members[index].process.as_ref();
-                let leads = process.is_some_and(|it| it.state.leading().is_some());
+                let leads = world.members[index].leading_term().is_some();
                 let may_send = leads || !has_flaw(world, Flaw::OnlyLeadersSpread);
                 let roster = in_force(world, index).filter(|_| may_send).cloned();
                 send(
@@ -375,14 +374,8 @@ fn store(world: &mut World, index: usize, mut stored: Stored) {
             .history
             .broken(Violation::SilentAdmitted { leader, member });
     }
-    let (own_id, process_of) = (
-        world.members[index].settings.member_id,
-        &world.members[index],
-    );
-    let term = process_of
-        .process
-        .as_ref()
-        .and_then(|it| Some(it.state.leading()?.term));
+    let own_id = world.members[index].settings.member_id;
+    let term = world.members[index].leading_term();
     if let (Standing::Known(next), Some(old)) = (&mut stored.standing, in_force(world, index))
         && Some(next.stamp.term) == term
         && !old.voters().eq(next.voters())
@@ -436,10 +429,7 @@ fn step(world: &mut World, index: usize, input: RosterInput) {
 }
 
 fn send(world: &mut World, from: usize, to: i32, message: Option<RosterMessage>) {
-    let to = world
-        .members
-        .iter()
-        .position(|it| it.settings.member_id == to);
+    let to = world.index_of(to);
     let (Some(to), Some(message), Some(rosters)) = (to, message, &mut world.rosters) else {
         return;
     };

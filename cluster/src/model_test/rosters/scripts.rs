@@ -39,7 +39,7 @@ fn split(world: &mut World, groups: &[&[usize]]) {
 }
 
 fn leader_among(world: &World, members: &[usize]) -> Option<usize> {
-    let leads = |at: &usize| matches!(world.members[*at].is_settled(), Some((_, true)));
+    let leads = |at: &usize| world.members[*at].leads();
     members.iter().copied().find(leads)
 }
 

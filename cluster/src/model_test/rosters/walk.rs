@@ -245,8 +245,7 @@ fn has_converged(world: &World, roster: &Roster, before: i64) -> bool {
         } else {
             Wanted::Learner
         };
-        let process = member.process.as_ref();
-        let is_current = process.is_some_and(|it| it.applied > before && !it.common.is_impaired());
+        let is_current = member.applied() > before && member.is_whole();
         let term = member.is_settled().map(|(term, _)| term);
         entry.wanted == role && is_current && term == Some(roster.stamp.term)
     })
