@@ -68,8 +68,9 @@ impl Log {
         Some(index + 1)
     }
 
-    pub(crate) fn event_at(&self, position: i64) -> Option<TermEvent> {
-        self.blocks.get(self.index_at(position)?)?.event
+    /// Returns the block that starts at `position`.
+    pub(crate) fn block_at(&self, position: i64) -> Option<Block> {
+        self.blocks.get(self.index_at(position)?).copied()
     }
 
     pub(crate) fn truncate(&mut self, to: i64) {
@@ -178,7 +179,7 @@ impl Disk {
         let log = &self.log;
         if let Err(from) = self
             .term_history
-            .check(log.start, append, |position| log.event_at(position))
+            .check(log.start, append, |position| log.block_at(position)?.event)
         {
             let scanned: Vec<TermEvent> = log
                 .blocks

@@ -36,47 +36,34 @@ pub(crate) fn play(
     wipes: bool,
     world: &mut World,
 ) {
-    *fault_schedule = match *fault_schedule {
+    match fault_schedule {
         None => {
             // The scenario needs a voter in addition to the old leader and its rival.
-            if !world.rng.one_in(one_in) || world.members.len() < 3 {
-                return;
+            if world.rng.one_in(one_in) && world.members.len() >= 3 {
+                *fault_schedule = begin(world);
             }
-            begin(world)
         }
-        Some(FaultSchedule::Muted { until, .. }) if world.round >= until => {
+        Some(FaultSchedule::Muted { until, .. } | FaultSchedule::Back { until })
+            if world.round >= *until =>
+        {
             world.network.join_all();
-            None
+            *fault_schedule = None;
         }
         Some(FaultSchedule::Muted {
             old,
             rival,
             cue,
             lingers,
-            until,
-        }) => match (is_at(world, rival, cue), lingers) {
-            (false, _) => Some(FaultSchedule::Muted {
-                old,
-                rival,
-                cue,
-                lingers,
-                until,
-            }),
-            (true, 0) => Some(come_back(old, rival, wipes, world)),
-            (true, lingers) => Some(FaultSchedule::Muted {
-                old,
-                rival,
-                cue,
-                lingers: lingers - 1,
-                until,
-            }),
-        },
-        Some(FaultSchedule::Back { until }) if world.round >= until => {
-            world.network.join_all();
-            None
+            ..
+        }) if is_at(world, *rival, *cue) => {
+            if *lingers == 0 {
+                *fault_schedule = Some(come_back(*old, *rival, wipes, world));
+            } else {
+                *lingers -= 1;
+            }
         }
-        Some(FaultSchedule::Back { until }) => Some(FaultSchedule::Back { until }),
-    };
+        Some(_) => {}
+    }
 }
 
 fn is_at(world: &World, member: usize, cue: Code) -> bool {

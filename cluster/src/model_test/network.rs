@@ -108,13 +108,8 @@ impl Network {
         is_awake: impl Fn(usize) -> bool,
     ) {
         due.clear();
-        self.flying.retain(|flight| {
-            let is_due = flight.due <= round && is_awake(flight.to);
-            if is_due {
-                due.push(*flight);
-            }
-            !is_due
-        });
+        let is_due = |flight: &mut InFlight| flight.due <= round && is_awake(flight.to);
+        due.extend(self.flying.extract_if(.., is_due));
     }
 }
 

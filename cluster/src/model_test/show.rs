@@ -29,8 +29,8 @@ pub(crate) fn effect(effect: &Effect) -> Option<String> {
             ..
         } => {
             let packet = match then {
-                UnsentMessage::RequestVote(request) => packet_of_request(request),
-                UnsentMessage::Vote(vote) => packet_of_vote(vote),
+                UnsentMessage::RequestVote(request) => packet(&Packet::RequestVote(*request)),
+                UnsentMessage::Vote(vote) => packet(&Packet::Vote(*vote)),
             };
             format!(
                 "persist candidate term {candidate_term}, then send {} {packet}",
@@ -122,14 +122,6 @@ fn change_of(change: &Change) -> String {
         Change::Clamp { to } => format!("term history clamped to {to}"),
         Change::Invalidate { above } => format!("TERMs above {above} invalid"),
     }
-}
-
-fn packet_of_request(request: &crate::consensus::protocol::RequestVote) -> String {
-    packet(&Packet::RequestVote(*request))
-}
-
-fn packet_of_vote(vote: &crate::consensus::protocol::Vote) -> String {
-    packet(&Packet::Vote(*vote))
 }
 
 fn packet(packet: &Packet) -> String {

@@ -4,7 +4,6 @@
 use super::archive::Planted;
 use super::disk::Block;
 use super::history::Violation;
-use super::member::ModelMember;
 use super::world::World;
 
 /// The services' state: a digest of the frames that they have applied. It does not refer to the
@@ -60,19 +59,15 @@ impl World {
     pub(crate) fn take_snapshots(&mut self, index: usize) {
         let round = self.round;
         let planted = self.planted == Some(Planted::SnapshotsUncommitted);
-        let ModelMember {
-            process: Some(process),
-            disk,
-            ..
-        } = &mut self.members[index]
-        else {
+        let member = &mut self.members[index];
+        let Some(process) = &mut member.process else {
             return;
         };
-        let last = disk.log.blocks.last().filter(|_| planted);
+        let last = member.disk.log.blocks.last().filter(|_| planted);
         if let Some(last) = last.filter(|last| last.asks_for_snapshot()) {
             process.requested_snapshot = Some(Snapshot {
                 position: last.end,
-                state: ServiceState::of(disk.log.blocks.iter()),
+                state: ServiceState::of(member.disk.log.blocks.iter()),
             });
         }
         if process.requested_snapshot.is_none() {
@@ -88,31 +83,23 @@ impl World {
     /// Stores the snapshots whose writes are due. An unfinished snapshot is lost with its process.
     pub(crate) fn write_snapshots(&mut self, index: usize) {
         let round = self.round;
-        let ModelMember {
-            process: Some(process),
-            disk,
-            ..
-        } = &mut self.members[index]
-        else {
+        let member = &mut self.members[index];
+        let Some(process) = &mut member.process else {
             return;
         };
         for done in process.writing.extract_if(.., |one| one.due <= round) {
-            disk.keep(done.snapshot);
+            member.disk.keep(done.snapshot);
             self.snapshots += 1;
         }
     }
 
     /// Takes a snapshot immediately, for a script's `snapshot` command.
     pub(crate) fn keep_snapshot(&mut self, index: usize) {
-        let ModelMember {
-            process: Some(process),
-            disk,
-            ..
-        } = &mut self.members[index]
-        else {
+        let member = &mut self.members[index];
+        let Some(process) = &mut member.process else {
             return;
         };
-        disk.keep(Snapshot {
+        member.disk.keep(Snapshot {
             position: process.applied,
             state: process.services,
         });

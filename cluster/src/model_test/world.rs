@@ -76,7 +76,6 @@ pub(crate) struct World {
     next_session: i32,
     effects: Effects,
     due: Vec<InFlight>,
-    pending_effects: Vec<Effect>,
 }
 
 impl World {
@@ -121,7 +120,6 @@ impl World {
             next_session: 0,
             effects: Effects::with_room_for(members),
             due: Vec::with_capacity(64),
-            pending_effects: Vec::with_capacity(64),
         }
     }
 
@@ -227,13 +225,10 @@ impl World {
         let random = self.rng.next();
         let mut effects = std::mem::take(&mut self.effects);
         self.members[index].step(now_ns, random, input, &mut effects);
-        self.pending_effects.clear();
-        self.pending_effects.extend(effects.drain());
-        self.effects = effects;
-        for at in 0..self.pending_effects.len() {
-            let effect = self.pending_effects[at];
+        for effect in effects.drain() {
             self.take(index, effect);
         }
+        self.effects = effects;
     }
 
     /// Performs an effect immediately, or queues it if it is a blocking operation.
@@ -365,18 +360,14 @@ impl World {
     /// Commits up to `position`: a leader acknowledges that data to clients, and a follower may
     /// apply it.
     fn commit(&mut self, index: usize, position: i64) {
-        let id = self.members[index].settings.member_id;
-        let ModelMember {
-            process: Some(process),
-            disk,
-            ..
-        } = &mut self.members[index]
-        else {
+        let member = &mut self.members[index];
+        let id = member.settings.member_id;
+        let Some(process) = &mut member.process else {
             return;
         };
         process.bound = process.bound.max(position);
         if let State::Closed(Closed::Leader(leading)) = &process.state {
-            let (log, services) = (&disk.log, &mut process.services);
+            let (log, services) = (&member.disk.log, &mut process.services);
             let requested = self
                 .history
                 .committed(id, log, position, leading.term, services);
@@ -566,26 +557,18 @@ impl World {
     /// more.
     fn apply(&mut self, index: usize, limit: i64, frames: u64) -> bool {
         for _ in 0..frames {
-            let ModelMember {
-                process: Some(process),
-                disk,
-                settings,
-                ..
-            } = &mut self.members[index]
-            else {
+            let member = &mut self.members[index];
+            let Some(process) = &mut member.process else {
                 return false;
             };
-            let next = disk
-                .log
-                .index_at(process.applied)
-                .and_then(|at| disk.log.blocks.get(at))
-                .copied();
+            let log = &member.disk.log;
+            let next = log.block_at(process.applied);
             let Some(block) = next.filter(|block| block.end <= limit) else {
                 return false;
             };
-            let (id, term) = (settings.member_id, process.common.leadership_term_id);
+            let (id, term) = (member.settings.member_id, process.common.leadership_term_id);
             process.applied = block.end;
-            let (log, services) = (&disk.log, &mut process.services);
+            let services = &mut process.services;
             let requested = self.history.committed(id, log, block.end, term, services);
             process.requested_snapshot = requested.or(process.requested_snapshot);
             if let Some(event) = block.event {

@@ -3,6 +3,7 @@
 use super::{
     Flaw,
     node::{Rosters, member},
+    walk::RosterReport,
 };
 use crate::{
     consensus::{
@@ -25,14 +26,6 @@ pub(super) struct RosterFaults {
     partition: u64,
 }
 
-/// The numbers of events in a series of walks.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Tally {
-    pub(super) voter_changes: u64,
-    pub(super) wipes: u64,
-    pub(super) power_failures: u64,
-}
-
 impl RosterFaults {
     /// Draws the rates. A harsh walk has many changes, stalls and power failures, and no wipes.
     pub(super) fn draw(world: &mut World, is_harsh: bool) -> Self {
@@ -52,7 +45,7 @@ impl RosterFaults {
         faults
     }
 
-    pub(super) fn inject(&self, world: &mut World, tally: &mut Tally) {
+    pub(super) fn inject(&self, world: &mut World, report: &mut RosterReport) {
         let any = world.rng.index(world.members.len());
         if world.rng.one_in(self.request) {
             request(world);
@@ -71,18 +64,18 @@ impl RosterFaults {
         {
             world.note(any, "wiped");
             world.wipe(any);
-            tally.wipes += 1;
+            report.wipes += 1;
         }
         if world.rng.one_in(self.power_failure) && has_roster(world) && can_spare(world, any) {
             fail_power(world, any);
-            tally.power_failures += 1;
+            report.power_failures += 1;
         }
         let changed = world
             .rosters
             .as_mut()
             .map(|it| std::mem::take(&mut it.changed));
         for (leader, roster) in changed.unwrap_or_default() {
-            tally.voter_changes += 1;
+            report.voter_changes += 1;
             if world.rng.one_in(self.partition) {
                 partition(world, leader, &roster);
             }

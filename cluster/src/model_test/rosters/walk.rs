@@ -3,7 +3,7 @@
 
 use super::{
     Flaw,
-    faults::{RosterFaults, Tally, has_roster, is_named, newest},
+    faults::{RosterFaults, has_roster, is_named, newest},
     node::{Rosters, member},
     wrong_disks::WrongDisks,
 };
@@ -117,7 +117,7 @@ fn walk(
     world.reads = plan.has_clients.then(|| reads(seed, nodes, plan.flaw));
     let mut wrong_disks = matches!(seed % 5, 0 | 2).then(|| WrongDisks::draw(&mut world));
     begin(&mut world);
-    let (mut schedule, mut tally) = (None, Tally::default());
+    let mut schedule = None;
     while world.round < ROUNDS && world.history.violation.is_none() {
         // The ordinary faults at their full rate leave a cluster little time for changes.
         if world.round % 120 < 50 {
@@ -127,7 +127,7 @@ fn walk(
             world.network.join_all();
             (0..nodes).for_each(|index| world.start(index));
         }
-        roster_faults.inject(&mut world, &mut tally);
+        roster_faults.inject(&mut world, report);
         if let Some(operator) = &mut wrong_disks {
             report.wrong_disks += u64::from(operator.act(&mut world));
         }
@@ -147,9 +147,6 @@ fn walk(
     }
     report.walks += 1;
     report.terms += world.history.terms();
-    report.voter_changes += tally.voter_changes;
-    report.wipes += tally.wipes;
-    report.power_failures += tally.power_failures;
     report.departures += world.rosters.map_or(0, |it| it.departures);
     report
         .broken
