@@ -27,7 +27,7 @@ use super::{
     show,
     snapshot::ServiceState,
     solo::disk_of,
-    words::{Parsed, ScriptError, Words},
+    words::{Parsed, ScriptError, Words, for_each_command},
     world::World,
 };
 use crate::consensus::rules::Rules;
@@ -57,18 +57,7 @@ pub fn play(script: &str) -> Result<String, ScriptError> {
             is_played: true,
             lines: Vec::new(),
         };
-        for (index, text) in script.lines().enumerate() {
-            let mut words = Words::new(text);
-            if words.is_empty() {
-                continue;
-            }
-            let done = stage.command(&mut words);
-            done.map_err(|rule| ScriptError {
-                line: index + 1,
-                text: text.into(),
-                rule,
-            })?;
-        }
+        for_each_command(script, |words| stage.command(words))?;
         stage.lines.push(verdict(stage.world.history.violation));
         for line in stage.lines {
             outcome.push_str(&format!("  {line}\n"));

@@ -23,7 +23,7 @@ use super::{
     disk::{Disk, TERM_EVENT_LENGTH},
     member::{LogSubscription, ModelMember, Process},
     show,
-    words::{Parsed, ScriptError, Words},
+    words::{Parsed, ScriptError, Words, for_each_command},
 };
 use crate::consensus::{
     protocol::{
@@ -41,18 +41,7 @@ use crate::consensus::{
 /// Returns an error if a line is not a valid command.
 pub fn play_core(script: &str) -> Result<String, ScriptError> {
     let mut solo = SingleCoreRunner::new();
-    for (index, text) in script.lines().enumerate() {
-        let mut words = Words::new(text);
-        if words.is_empty() {
-            continue;
-        }
-        let done = solo.command(&mut words).and_then(|()| words.end());
-        done.map_err(|rule| ScriptError {
-            line: index + 1,
-            text: text.into(),
-            rule,
-        })?;
-    }
+    for_each_command(script, |words| solo.command(words))?;
     Ok(solo.outcome)
 }
 
@@ -86,16 +75,12 @@ impl SingleCoreRunner {
 
     fn command(&mut self, words: &mut Words<'_>) -> Parsed<()> {
         match words.verb() {
-            "members" => self.members(words),
-            "disk" => {
-                self.member.disk = disk_of(words)?;
-                Ok(())
-            }
-            "start" => self.start(words),
+            "members" => self.members(words)?,
+            "disk" => self.member.disk = disk_of(words)?,
+            "start" => self.start(words)?,
             "tick" => {
                 self.now_ms += words.number().unwrap_or(0);
                 self.input(ExecutorInput::Tick);
-                Ok(())
             }
             "run" => {
                 let until = self.now_ms + words.number::<i64>()?;
@@ -103,65 +88,45 @@ impl SingleCoreRunner {
                     self.now_ms += 50;
                     self.input(ExecutorInput::Tick);
                 }
-                Ok(())
             }
             "record" => {
                 let (to, term) = (words.number()?, words.value_or("term", 0)?);
                 self.member.disk.extend(term, to);
-                Ok(())
             }
-            "apply" => {
-                self.process()?.applied = words.number()?;
-                Ok(())
-            }
+            "apply" => self.process()?.applied = words.number()?,
             "snapshot" => {
                 let held = (!words.flag("done")).then_some(self.process()?.applied);
                 self.input(ExecutorInput::Held(held));
-                Ok(())
             }
-            "replicated" => self.replicated(),
+            "replicated" => self.replicated()?,
             "joined" => {
                 let ticket = self.join_ticket()?;
                 self.member.disk.has_recording = true;
-                self.joined(ticket)
+                self.joined(ticket)?;
             }
             "failed" => {
                 let ticket = self.replication_ticket().or_else(|_| self.join_ticket())?;
                 self.input(ExecutorInput::Done(ticket, Outcome::Failed));
-                Ok(())
             }
             "closed" => {
                 let end_of_stream = words.flag("eos");
                 let reading = self.reading("no image has joined")?;
                 (reading.closed, reading.end_of_stream) = (true, end_of_stream);
-                Ok(())
             }
-            "recording-stopped" => {
-                self.input(ExecutorInput::RecordingStopped);
-                Ok(())
-            }
-            "purged" => {
-                self.input(ExecutorInput::Purged(words.number()?));
-                Ok(())
-            }
+            "recording-stopped" => self.input(ExecutorInput::RecordingStopped),
+            "purged" => self.input(ExecutorInput::Purged(words.number()?)),
             "hand-over" => {
                 let (to, log_position) = (words.value("to")?, self.member.disk.log.end());
                 self.input(ExecutorInput::HandOver { to, log_position });
-                Ok(())
             }
-            "hold" => {
-                self.holds = true;
-                Ok(())
-            }
+            "hold" => self.holds = true,
             "release" => {
                 self.holds = false;
                 self.do_blocking_ops();
-                Ok(())
             }
             "ok" => {
                 let effect = self.oldest_blocking_op()?;
                 self.complete(&effect);
-                Ok(())
             }
             "fail" => {
                 let effect = self.oldest_blocking_op()?;
@@ -170,10 +135,10 @@ impl SingleCoreRunner {
                     .perform(&effect, 7)
                     .ok_or("that operation has no completion")?;
                 self.input(ExecutorInput::Done(ticket, Outcome::Failed));
-                Ok(())
             }
-            verb => self.message(verb, words),
+            verb => self.message(verb, words)?,
         }
+        words.end()
     }
 
     fn members(&mut self, words: &mut Words<'_>) -> Parsed<()> {

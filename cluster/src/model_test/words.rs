@@ -16,6 +16,24 @@ pub struct ScriptError {
 
 pub(crate) type Parsed<T> = Result<T, &'static str>;
 
+/// Calls `command` for each line of `script` that has any words, until one fails.
+pub(crate) fn for_each_command(
+    script: &str,
+    mut command: impl FnMut(&mut Words<'_>) -> Parsed<()>,
+) -> Result<(), ScriptError> {
+    for (index, text) in script.lines().enumerate() {
+        let mut words = Words::new(text);
+        if !words.is_empty() {
+            command(&mut words).map_err(|rule| ScriptError {
+                line: index + 1,
+                text: text.into(),
+                rule,
+            })?;
+        }
+    }
+    Ok(())
+}
+
 /// The words of a command line that have not been parsed yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Words<'a> {
