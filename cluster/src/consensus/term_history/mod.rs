@@ -301,10 +301,14 @@ impl TermHistory {
 mod tests {
     use super::*;
 
+    fn write(term_history: &mut TermHistory, change: Change) -> Option<TermOnDisk> {
+        term_history.complete(TermHistoryWritten::completed(change))
+    }
+
     fn term_history(bases: &[(i64, i64)]) -> TermHistory {
         let mut term_history = TermHistory::default();
         for &(term, base) in bases {
-            term_history.complete(TermHistoryWritten::completed(Change::Term { term, base }));
+            write(&mut term_history, Change::Term { term, base });
         }
         term_history
     }
@@ -320,14 +324,8 @@ mod tests {
     #[test]
     fn a_new_term_closes_the_last_one_and_fills_the_gap_09_19_4_f() {
         let mut term_history = term_history(&[(0, 0), (1, 100)]);
-        term_history.complete(TermHistoryWritten::completed(Change::End {
-            term: 1,
-            end: 700,
-        }));
-        let proof = term_history.complete(TermHistoryWritten::completed(Change::Term {
-            term: 4,
-            base: 500,
-        }));
+        write(&mut term_history, Change::End { term: 1, end: 700 });
+        let proof = write(&mut term_history, Change::Term { term: 4, base: 500 });
         assert_eq!(proof, Some(TermOnDisk { term: 4, base: 500 }));
         let expected = [
             (0, 0, Some(100)),
@@ -351,15 +349,15 @@ mod tests {
     #[test]
     fn under_aeron_rules_the_written_end_takes_precedence_over_the_base_09_16_4() {
         let mut term_history = term_history(&[(0, 0), (1, 100)]);
-        term_history.complete(TermHistoryWritten::completed(Change::End {
-            term: 1,
-            end: 700,
-        }));
-        term_history.complete(TermHistoryWritten::completed(Change::AeronTerm {
-            term: 2,
-            base: 500,
-            end: None,
-        }));
+        write(&mut term_history, Change::End { term: 1, end: 700 });
+        write(
+            &mut term_history,
+            Change::AeronTerm {
+                term: 2,
+                base: 500,
+                end: None,
+            },
+        );
         assert_eq!(
             shown(&term_history),
             [(0, 0, Some(100)), (1, 100, Some(700)), (2, 700, None)]
@@ -369,15 +367,18 @@ mod tests {
     #[test]
     fn truncation_clamps_every_later_entry_and_removes_none_09_19_4_r() {
         let mut term_history = term_history(&[(3, 1000), (4, 3000)]);
-        term_history.complete(TermHistoryWritten::completed(Change::Clamp { to: 2000 }));
+        write(&mut term_history, Change::Clamp { to: 2000 });
         assert_eq!(
             shown(&term_history),
             [(3, 1000, Some(2000)), (4, 2000, Some(2000))]
         );
-        term_history.complete(TermHistoryWritten::completed(Change::Term {
-            term: 5,
-            base: 2000,
-        }));
+        write(
+            &mut term_history,
+            Change::Term {
+                term: 5,
+                base: 2000,
+            },
+        );
         assert_eq!(
             shown(&term_history),
             [

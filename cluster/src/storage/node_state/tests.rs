@@ -14,6 +14,10 @@ const ENTRY: NodeStateEntry = NodeStateEntry {
     commit: 4_096,
     truncation: Some(Truncation { to: 960, term: 2 }),
 };
+const WHOLE: NodeStateEntry = NodeStateEntry {
+    impaired: false,
+    ..ENTRY
+};
 const UNNAMED: PageCache = PageCache::UNNAMED;
 const CACHE: PageCache = cache(7, 70);
 const PROMISED: Candidate = Candidate {
@@ -126,12 +130,8 @@ const fn cache(boot_id: u128, id: u128) -> PageCache {
 /// Returns a disk with the `node-state.dat` of a node that last used the `stored` page cache. The
 /// node is not impaired, that is, not marked as having possibly lost votes or log data.
 fn whole_node(stored: PageCache) -> MemoryDisk {
-    let whole = NodeStateEntry {
-        impaired: false,
-        ..ENTRY
-    };
     let mut disk = MemoryDisk::default();
-    let file = encode(&PROMISED, Some(&whole), stored);
+    let file = encode(&PROMISED, Some(&WHOLE), stored);
     let path = Path::new("/cluster").join(FILE_NAME);
     disk.create(&path, &file, 0).unwrap();
     disk
@@ -170,11 +170,7 @@ fn a_node_is_impaired_after_a_remount_until_it_has_healed() {
 
     let directory = Path::new(DIRECTORY);
     let mut state = NodeState::open(&mut disk, directory, Durability::Taken, remounted).unwrap();
-    let whole = NodeStateEntry {
-        impaired: false,
-        ..ENTRY
-    };
-    state.write(Ticket(1), whole);
+    state.write(Ticket(1), WHOLE);
     let mut bench = Bench::new(disk, FILE_NAME);
     bench.run(&mut state.writer);
     assert!(!starts_impaired(

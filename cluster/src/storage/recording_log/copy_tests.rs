@@ -2,15 +2,10 @@
 
 use taranis_runtime::{io::MemoryDisk, testing::held::HeldQueues};
 
-use super::*;
+use super::{tests::STAMP, *};
 use crate::storage::{
     damage_tests::{FailingDisk, damaged, directory, disk_with, get, put},
     file_writer::bench::{Bench, for_each_crash_point},
-};
-
-const STAMP: TermMetadata = TermMetadata {
-    recording_id: 7,
-    timestamp: 1_000,
 };
 
 fn open(disk: &mut dyn Disk) -> Result<RecordingLog, RecordingLogError> {

@@ -3,26 +3,12 @@
 
 use taranis_runtime::{io::MemoryDisk, testing::forgetful::ForgetfulDisk};
 
-use super::*;
-use crate::storage::file_writer::bench::{Bench, CrashPoint, DIRECTORY, for_each_crash_point};
-
-const STAMP: TermMetadata = TermMetadata {
-    recording_id: 7,
-    timestamp: 1_000,
+use super::{
+    snapshot_tests::open,
+    tests::{STAMP, TermTuples, term_tuples},
+    *,
 };
-
-type TermTuples = Vec<(i64, i64, Option<i64>)>;
-
-fn term_tuples(term_history: &PlannedHistory) -> TermTuples {
-    let entries = term_history.entries().iter();
-    entries
-        .map(|entry| (entry.term, entry.base, entry.end))
-        .collect()
-}
-
-fn open(disk: &mut MemoryDisk) -> RecordingLog {
-    RecordingLog::open(disk, Path::new(DIRECTORY), Durability::OnDisk).unwrap()
-}
+use crate::storage::file_writer::bench::{Bench, CrashPoint, DIRECTORY, for_each_crash_point};
 
 fn change(log: &mut RecordingLog, change: Change) {
     log.write(Ticket(1), change, STAMP);

@@ -12,7 +12,7 @@ use crate::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-const STAMP: TermMetadata = TermMetadata {
+pub(super) const STAMP: TermMetadata = TermMetadata {
     recording_id: 7,
     timestamp: 1_000,
 };
@@ -62,9 +62,9 @@ fn apply(file: &mut Vec<u8>, step: &Step, most: usize) {
     }
 }
 
-type TermTuples = Vec<(i64, i64, Option<i64>)>;
+pub(super) type TermTuples = Vec<(i64, i64, Option<i64>)>;
 
-fn term_tuples(term_history: &PlannedHistory) -> TermTuples {
+pub(super) fn term_tuples(term_history: &PlannedHistory) -> TermTuples {
     let entries = term_history.entries().iter();
     entries
         .map(|entry| (entry.term, entry.base, entry.end))
