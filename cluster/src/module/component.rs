@@ -212,7 +212,7 @@ pub(crate) trait Component: Sized {
     /// Reacts to an event. Every component sees every event, including its own.
     fn on_event(
         &mut self,
-        _event: &Event,
+        _event: &Event<'_>,
         _needs: &mut Self::Needs<'_>,
     ) -> Result<(), ModuleError> {
         Ok(())

@@ -138,7 +138,7 @@ macro_rules! components {
             pub(super) fn on_event(
                 &mut self,
                 all: &mut Resources,
-                event: &Event,
+                event: &Event<'_>,
             ) -> Result<(), ModuleError> {
                 $(self.$name.on_event(event, &mut (&mut *all).into())?;)+
                 Ok(())

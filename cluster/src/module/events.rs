@@ -5,26 +5,14 @@ use std::{collections::VecDeque, ops::Range};
 use taranis_runtime::sbe::Message;
 
 use super::{
-    commands::{
-        activation::VersionsMessage, outcome::CommandOutcome, termination::TerminationMessage,
-    },
-    membership::{change_requests::Request, roster::RosterEvent},
-    peers::backups::Proof,
-    repair::{OutputMessage, Supplied, TailMessage},
-    services::history::HistoryMessage,
+    commands::outcome::CommandOutcome, membership::roster::RosterEvent, repair::Answer,
     sessions::NodeRequest,
 };
 use crate::{
-    archive_ops::offer::BackupInfo,
     consensus::{
-        codecs::{
-            digest::ServiceDigest, log::ClusterActionRequest, repair::LogQuery,
-            roster::ChangeVerdict, transfer::GetReady,
-        },
+        codecs::{ConsensusMessage, log::ClusterActionRequest, repair::LogBytes},
         evidence::Rank,
-        lateness::{
-            CopyFailure, Lateness, LeaderRefusal, MemberState, Probe, Resignation, SentPosition,
-        },
+        lateness::MemberState,
         output::OutputSourceQuery,
         protocol::{Effect, ExecutorInput, To},
         read_index::ReadMessage,
@@ -34,7 +22,7 @@ use crate::{
 
 /// Something that components may react to. A client's message causes no event.
 #[derive(Debug)]
-pub(crate) enum Event {
+pub(crate) enum Event<'a> {
     /// The election asks for something that a component carries out.
     Effect(Effect),
     /// A component has a message for other members, which it repeats if it matters.
@@ -51,50 +39,16 @@ pub(crate) enum Event {
     /// This member has stepped down in a leadership transfer.
     HandedOver,
 
+    /// Another node has sent a message that is not for the election, and has no event of its own.
+    Message(ConsensusMessage<'a>),
     /// A follower has named the endpoint for its catch-up replay.
     CatchupEndpoint { member: i32, endpoint: String },
-    /// Another member has sent a termination message.
-    Termination(TerminationMessage),
     /// A member, a backup or a standby node has sent a request.
     NodeRequest(NodeRequest),
-    /// A backup or standby node has answered an authentication challenge.
-    Proof(Proof),
-    /// Another member has described its log and snapshots.
-    BackupInfo(BackupInfo),
-    /// Another member has sent the digest of one of its services.
-    Digest(ServiceDigest),
-    /// Another member asks for a checkpoint, or answers such a request.
-    History(HistoryMessage),
-    /// Another member asks which service versions this one supports, or says which it does.
-    Versions(VersionsMessage),
     /// Another member has sent a message of the read index protocol.
     Read(ReadMessage),
-    /// A leader has named this member as its successor.
-    GetReady(GetReady),
-    /// Another member says whether it is behind with its work.
-    Lateness(Lateness),
-    /// Another member has sent its phase and its clock.
-    MemberState(MemberState),
-    /// A leader has stepped down, because it made no progress.
-    Resignation(Resignation),
-    /// The leader's machine has refused a datagram of another follower.
-    LeaderRefusal(LeaderRefusal),
-    /// The leader cannot commit, and has sent the log this far.
-    SentPosition(SentPosition),
-    /// A stalled leader looks for a voter through another member, or that voter answers.
-    Probe(Probe),
-    /// Another member has failed to copy the leader's log or snapshot.
-    CopyFailure(CopyFailure),
     /// Another node has sent its roster, or asks for this one's.
     Roster(RosterEvent),
-    /// A follower has passed on an operator's request to change the members.
-    ChangeRequest(Request),
-    /// The leader has answered a request that this member has passed on.
-    ChangeAnswer {
-        correlation_id: i64,
-        verdict: ChangeVerdict,
-        text: Vec<u8>,
-    },
 
     /// A cluster action has been read from the log.
     Action(ClusterActionRequest),
@@ -115,20 +69,13 @@ pub(crate) enum Event {
     SnapshotRequested { member: i32, newest: Rank },
     /// A member needs a snapshot at or after this position, which no member offers.
     SnapshotWanted { log_position: i64 },
-    /// A member that replays the log asks for this member's newest snapshot.
-    NewestSnapshotQuery { member_id: i32 },
-    /// Another member has a snapshot at this position.
-    NewestSnapshot { log_position: i64 },
     /// This member cannot use its log, and another has a snapshot that covers all of it.
     InstallFrom { member: i32 },
-    /// Another member asks for a range of the log, because its own copy is damaged.
-    LogQuery(LogQuery),
-    /// Another member has answered this one's query for a range of the log.
-    LogBytes(Supplied),
-    /// Another member compares the unverified tail of its log, or answers this one's comparison.
-    Tail(TailMessage),
-    /// Another member asks for a range of an output stream, or supplies one.
-    OutputRepair(OutputMessage),
+    /// Another member has answered this one's query for a range of the log. Its id is known if the
+    /// message names it.
+    LogBytes(LogBytes<'a>, Option<i32>),
+    /// Another member has answered this one's comparison of the unverified tail of its log.
+    TailAnswer(Answer),
     /// A service asks how to reach a member that may have the output which it lacks.
     OutputSourceQuery(OutputSourceQuery),
     /// The encoded answer to that query.
@@ -159,12 +106,12 @@ pub(crate) enum Event {
 /// it polls the next component.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    events: VecDeque<Event>,
+    events: VecDeque<Event<'static>>,
     inputs: VecDeque<ExecutorInput>,
 }
 
 impl Outbox {
-    pub(super) fn publish(&mut self, event: Event) {
+    pub(super) fn publish(&mut self, event: Event<'static>) {
         self.events.push_back(event);
     }
 
@@ -182,7 +129,7 @@ impl Outbox {
         self.events.is_empty() && self.inputs.is_empty()
     }
 
-    pub(super) fn next_event(&mut self) -> Option<Event> {
+    pub(super) fn next_event(&mut self) -> Option<Event<'static>> {
         self.events.pop_front()
     }
 

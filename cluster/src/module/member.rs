@@ -21,7 +21,7 @@ use super::{
     files::ModuleFiles,
     log::{self, positions::LogPositions},
     monitoring::statistics::Statistics,
-    peers::messages::FromMember,
+    peers::{inbox::Inbox, messages::FromMember},
     votes::UnsentVotes,
     wake::{Pacing, Urgency},
 };
@@ -44,6 +44,7 @@ pub(crate) struct RunningMember {
     clock: RunningClock,
     /// A reusable buffer for the effects of the current election step while they are performed.
     effects: Vec<Effect>,
+    inbox: Inbox,
     faults: VecDeque<String>,
     /// Whether a file write or a request to stop an archive operation was pending after the last
     /// duty cycle.
@@ -73,6 +74,7 @@ impl RunningMember {
             votes: UnsentVotes::default(),
             fatal: None,
             effects: Vec::new(),
+            inbox: Inbox::new(),
             faults,
             awaits_io: true,
             work: 0,
@@ -320,6 +322,7 @@ impl RunningMember {
         self.work += all.peers.poll(
             all.membership.as_deref_mut(),
             all.now.mono_ns,
+            &mut self.inbox,
             &mut all.faults,
         );
         while let Some(FromMember {
@@ -345,8 +348,14 @@ impl RunningMember {
                 None => ExecutorInput::Message(packet),
             });
         }
-        while let Some(event) = self.all.peers.next_event() {
-            self.publish(event);
+        if !self.inbox.is_empty() {
+            let mut inbox = std::mem::take(&mut self.inbox);
+            // The outbox is empty here, so no message overtakes an event.
+            inbox.drain(|event| {
+                self.inform(event);
+                self.deliver();
+            });
+            self.inbox = inbox;
         }
         Ok(())
     }
@@ -426,7 +435,7 @@ impl RunningMember {
     }
 
     /// Informs the components of an event.
-    fn publish(&mut self, event: Event) {
+    fn publish(&mut self, event: Event<'static>) {
         self.all.outbox.publish(event);
         self.deliver();
     }
@@ -441,11 +450,15 @@ impl RunningMember {
 
     fn deliver_events(&mut self) {
         while let Some(event) = self.all.outbox.next_event() {
-            self.work += 1;
-            self.needs_full_turn = true;
-            if let Err(error) = self.components.on_event(&mut self.all, &event) {
-                self.fatal = Some(error);
-            }
+            self.inform(&event);
+        }
+    }
+
+    fn inform(&mut self, event: &Event<'_>) {
+        self.work += 1;
+        self.needs_full_turn = true;
+        if let Err(error) = self.components.on_event(&mut self.all, event) {
+            self.fatal = Some(error);
         }
     }
 

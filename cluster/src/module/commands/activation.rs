@@ -10,8 +10,9 @@ use super::{toggles::Toggle, versions_round::Round};
 use crate::{
     NOTICE,
     consensus::{
+        codecs::ConsensusMessage,
         protocol::To,
-        versions::{LogFormat, Supported, VersionsAnswer, VersionsQuery},
+        versions::{LogFormat, Supported, VersionsAnswer},
     },
     module::{
         component::{Component, Create, Due, needs},
@@ -35,13 +36,6 @@ needs! {
     struct ActivationNeeds;
     mut: leader_log, log, outbox;
     ref: aeron, context, own, members, services, now, counters, control, election, sessions;
-}
-
-/// A message about versions from another member.
-#[derive(Debug)]
-pub(crate) enum VersionsMessage {
-    Query(VersionsQuery),
-    Answer(VersionsAnswer),
 }
 
 /// The component that activates versions, and publishes the one that is in force.
@@ -119,11 +113,11 @@ impl Component for Activation {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut ActivationNeeds<'_>,
     ) -> Result<(), ModuleError> {
         match (event, &mut self.request) {
-            (Event::Versions(VersionsMessage::Query(query)), _) => {
+            (Event::Message(ConsensusMessage::VersionsQuery(query)), _) => {
                 let Supported {
                     lowest,
                     highest,
@@ -138,7 +132,10 @@ impl Component for Activation {
                 };
                 needs.outbox.send(To::Member(query.member_id), &answer);
             }
-            (Event::Versions(VersionsMessage::Answer(answer)), Some((_, Step::Ask(round)))) => {
+            (
+                Event::Message(ConsensusMessage::VersionsAnswer(answer)),
+                Some((_, Step::Ask(round))),
+            ) => {
                 round.on_answer(answer, needs.members);
             }
             _ => {}

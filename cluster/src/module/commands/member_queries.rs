@@ -85,7 +85,7 @@ impl Component for ToolQueries {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut ToolQueriesNeeds<'_>,
     ) -> Result<(), ModuleError> {
         if let Event::OutputSource(bytes) = event

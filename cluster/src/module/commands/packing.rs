@@ -5,13 +5,10 @@
 
 use taranis_runtime::clock::Now;
 
-use super::{
-    activation::{ActivationNeeds, VersionsMessage},
-    versions_round::Round,
-};
+use super::{activation::ActivationNeeds, versions_round::Round};
 use crate::{
     NOTICE,
-    consensus::versions::LogFormat,
+    consensus::{codecs::ConsensusMessage, versions::LogFormat},
     module::{
         component::{Component, Due},
         error::ModuleError,
@@ -86,10 +83,10 @@ impl Component for Packing {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut ActivationNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        if let (Event::Versions(VersionsMessage::Answer(answer)), Some(round)) =
+        if let (Event::Message(ConsensusMessage::VersionsAnswer(answer)), Some(round)) =
             (event, &mut self.round)
         {
             round.on_answer(answer, needs.members);

@@ -14,6 +14,7 @@ use super::{member_queries::NO_MEMBER, outcome::CommandOutcome};
 use crate::{
     consensus::{
         codecs::{
+            ConsensusMessage,
             consensus::{TerminationAck, TerminationPosition},
             service::RequestServiceAck,
         },
@@ -30,13 +31,6 @@ use crate::{
 
 /// The interval at which a termination message is repeated.
 const AGAIN_NS: i64 = 100_000_000;
-
-/// A termination message between members.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum TerminationMessage {
-    Wanted(TerminationPosition),
-    Reached(TerminationAck),
-}
 
 needs! {
     struct TerminatorNeeds;
@@ -196,12 +190,12 @@ impl Component for Terminator {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut TerminatorNeeds<'_>,
     ) -> Result<(), ModuleError> {
         match (event, &mut self.0) {
             (Event::Terminate, _) => self.begin(needs),
-            (Event::Termination(message), _) => self.on_message(*message, needs),
+            (Event::Message(message), _) => self.on_message(message, needs),
             (Event::RequestedSnapshotEnded(outcome), Some(termination)) => {
                 termination.lacks_snapshot = *outcome == CommandOutcome::Failed;
             }
@@ -230,9 +224,9 @@ impl Terminator {
     }
 
     /// Handles a termination message from another member.
-    fn on_message(&mut self, message: TerminationMessage, needs: &TerminatorNeeds<'_>) {
+    fn on_message(&mut self, message: &ConsensusMessage<'_>, needs: &TerminatorNeeds<'_>) {
         match (message, &mut self.0) {
-            (TerminationMessage::Wanted(wanted), None) => {
+            (ConsensusMessage::TerminationPosition(wanted), None) => {
                 let term = needs.election.following().map(|following| following.term);
                 let is_ahead = wanted.log_position >= needs.log.applied();
                 if term == Some(wanted.leadership_term_id) && is_ahead {
@@ -245,13 +239,15 @@ impl Terminator {
             }
             // The leader has repeated its request, so any ack sent so far has not reached it. Allow
             // the ack to be sent again at once.
-            (TerminationMessage::Wanted(_), Some(termination)) => termination.sent_ns = None,
-            (TerminationMessage::Reached(ack), Some(termination)) => {
-                if ack.leadership_term_id == termination.leadership_term_id {
-                    termination.missing.retain(|id| *id != ack.member_id);
-                }
+            (ConsensusMessage::TerminationPosition(_), Some(termination)) => {
+                termination.sent_ns = None;
             }
-            (TerminationMessage::Reached(_), None) => {}
+            (ConsensusMessage::TerminationAck(ack), Some(termination))
+                if ack.leadership_term_id == termination.leadership_term_id =>
+            {
+                termination.missing.retain(|id| *id != ack.member_id);
+            }
+            _ => {}
         }
     }
 }

@@ -130,7 +130,7 @@ impl Component for Commands {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut CommandsNeeds<'_>,
     ) -> Result<(), ModuleError> {
         match *event {

@@ -2,11 +2,14 @@
 //! leadership transfer. It connects to the clients early, and invites them to its ingress.
 
 use super::transfer::NOTICE_NS;
-use crate::module::{
-    component::{Component, Due, needs},
-    control::{Activity, Control},
-    error::ModuleError,
-    events::Event,
+use crate::{
+    consensus::codecs::ConsensusMessage,
+    module::{
+        component::{Component, Due, needs},
+        control::{Activity, Control},
+        error::ModuleError,
+        events::Event,
+    },
 };
 
 needs! {
@@ -46,11 +49,11 @@ impl Component for Succession {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut SuccessionNeeds<'_>,
     ) -> Result<(), ModuleError> {
         match event {
-            Event::GetReady(word) => {
+            Event::Message(ConsensusMessage::GetReady(word)) => {
                 let election = needs.election;
                 let term = election.following().map(|following| following.term);
                 if term == Some(word.leadership_term_id)

@@ -144,7 +144,7 @@ impl Component for Transfers {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut TransfersNeeds<'_>,
     ) -> Result<(), ModuleError> {
         let leads = needs.election.leads();

@@ -4,10 +4,13 @@
 //! half of a term buffer. A follower that misses older data is overrun: its image stays open, but
 //! nothing more arrives on it. Only a catch-up replay can bring such a follower back.
 
-use crate::module::{
-    component::{Component, Due, needs},
-    error::ModuleError,
-    events::Event,
+use crate::{
+    consensus::codecs::ConsensusMessage,
+    module::{
+        component::{Component, Due, needs},
+        error::ModuleError,
+        events::Event,
+    },
 };
 
 /// How long the follower waits for a retransmission to fill a gap. A receiver has sent at least ten
@@ -161,10 +164,10 @@ impl Component for LagWatch {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut LagWatchNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        if let Event::SentPosition(word) = event
+        if let Event::Message(ConsensusMessage::SentPosition(word)) = event
             && needs.election.following().map(|it| it.term) == Some(word.leadership_term_id)
         {
             self.sent = word.log_position;

@@ -111,7 +111,7 @@ impl Component for LogRetention {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut LogRetentionNeeds<'_>,
     ) -> Result<(), ModuleError> {
         match *event {

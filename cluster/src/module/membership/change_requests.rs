@@ -1,11 +1,16 @@
 //! Answers operators' requests to change the members (09 §19.4 K 8). A follower passes a request on
 //! to its leader, and the answer back. No member remembers a request, because the tool repeats it.
 
+use taranis_runtime::sbe::Decode as _;
+
 use super::roster::observe;
 use crate::{
     NOTICE,
     consensus::{
-        codecs::roster::{ChangeAnswer, ChangeRequest, ChangeVerdict},
+        codecs::{
+            ConsensusMessage,
+            roster::{ChangeAnswer, ChangeRequest, ChangeVerdict},
+        },
         protocol::To,
         roster::{Answer, Change, History, View},
     },
@@ -18,28 +23,6 @@ use crate::{
 
 /// The maximum length of an answer's text, which may quote a request of any length.
 const TEXT_MAX: usize = 800;
-
-/// A [`ChangeRequest`] that owns its text.
-#[derive(Clone, Debug)]
-pub(crate) struct Request {
-    correlation_id: i64,
-    via_member_id: Option<i32>,
-    is_accepted: bool,
-    first_version: i64,
-    changes: String,
-}
-
-impl Request {
-    pub(crate) fn of(request: &ChangeRequest<'_>) -> Self {
-        Self {
-            correlation_id: request.correlation_id,
-            via_member_id: request.via_member_id,
-            is_accepted: request.is_accepted,
-            first_version: request.first_version,
-            changes: request.changes.to_owned(),
-        }
-    }
-}
 
 needs! {
     struct ChangeRequestsNeeds;
@@ -63,17 +46,15 @@ impl Component for ChangeRequests {
     }
 
     fn poll(&mut self, needs: &mut ChangeRequestsNeeds<'_>) -> Result<usize, ModuleError> {
-        let Some(request) = needs.services.take_change_request() else {
+        let encoded = needs.services.take_change_request();
+        let Some(Ok(request)) = encoded.as_deref().map(ChangeRequest::decode) else {
             return Ok(0);
         };
         let follows = needs.election.following().is_some() && needs.membership.is_some();
         let sent = if follows {
             let passed = ChangeRequest {
-                correlation_id: request.correlation_id,
                 via_member_id: Some(needs.own.id),
-                is_accepted: request.is_accepted,
-                first_version: request.first_version,
-                changes: &request.changes,
+                ..request
             };
             let leader = To::Member(needs.election.leader());
             needs.peers.send_message(leader, &passed)
@@ -89,18 +70,16 @@ impl Component for ChangeRequests {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut ChangeRequestsNeeds<'_>,
     ) -> Result<(), ModuleError> {
         let sent = match event {
-            Event::ChangeRequest(request) if request.via_member_id.is_some() => {
-                self.answer(request, request.via_member_id, needs)
+            Event::Message(ConsensusMessage::ChangeRequest(it)) if it.via_member_id.is_some() => {
+                self.answer(it, it.via_member_id, needs)
             }
-            Event::ChangeAnswer {
-                correlation_id,
-                verdict,
-                text,
-            } => send_answer(*correlation_id, *verdict, text, None, needs),
+            Event::Message(ConsensusMessage::ChangeAnswer(answer)) => {
+                send_answer(*answer, None, needs)
+            }
             _ => return Ok(()),
         };
         needs.faults.check(sent);
@@ -112,11 +91,11 @@ impl ChangeRequests {
     /// Answers a request, to the follower `via` or else on the control stream.
     fn answer(
         &mut self,
-        request: &Request,
+        request: &ChangeRequest<'_>,
         via: Option<i32>,
         needs: &mut ChangeRequestsNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        let answer = match (&mut *needs.membership, Change::parse_all(&request.changes)) {
+        let answer = match (&mut *needs.membership, Change::parse_all(request.changes)) {
             (None, _) => Answer::Refused(
                 "the members are static. Restart each with `membership.mode = \"roster\"`, which \
                  needs a cluster without Java members"
@@ -152,22 +131,21 @@ impl ChangeRequests {
             Answer::Later(text) => (ChangeVerdict::Later, text),
             Answer::Refused(text) => (ChangeVerdict::Refused, text),
         };
-        send_answer(request.correlation_id, verdict, text.as_bytes(), via, needs)
+        let answer = ChangeAnswer {
+            correlation_id: request.correlation_id,
+            verdict,
+            text: text.as_bytes(),
+        };
+        send_answer(answer, via, needs)
     }
 }
 
 fn send_answer(
-    correlation_id: i64,
-    verdict: ChangeVerdict,
-    text: &[u8],
+    mut answer: ChangeAnswer<'_>,
     via: Option<i32>,
     needs: &mut ChangeRequestsNeeds<'_>,
 ) -> Result<(), ModuleError> {
-    let answer = ChangeAnswer {
-        correlation_id,
-        verdict,
-        text: text.get(..TEXT_MAX).unwrap_or(text),
-    };
+    answer.text = answer.text.get(..TEXT_MAX).unwrap_or(answer.text);
     match via {
         Some(member) => needs.peers.send_message(To::Member(member), &answer),
         None => needs.services.send_message(&answer).map(drop),

@@ -156,7 +156,7 @@ impl Component for RosterKeeper {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut RosterKeeperNeeds<'_>,
     ) -> Result<(), ModuleError> {
         let (Some(membership), Event::Roster(event)) = (&mut *needs.membership, event) else {

@@ -17,6 +17,7 @@ use super::{
 use crate::{
     NOTICE,
     consensus::{
+        codecs::ConsensusMessage,
         lateness::SentPosition,
         protocol::{Code, ExecutorInput, Following, To},
     },
@@ -128,18 +129,21 @@ impl Component for CommitWatch {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut CommitWatchNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        match *event {
-            Event::Lateness(word) => needs.outbox.submit(ExecutorInput::Lateness(word)),
-            Event::Probe(probe) => self.giving_way.probes.on_probe(probe, needs),
-            Event::CopyFailure(word) => {
+        let Event::Message(message) = *event else {
+            return Ok(());
+        };
+        match message {
+            ConsensusMessage::Lateness(word) => needs.outbox.submit(ExecutorInput::Lateness(word)),
+            ConsensusMessage::Probe(probe) => self.giving_way.probes.on_probe(probe, needs),
+            ConsensusMessage::CopyFailure(word) => {
                 self.giving_way
                     .failed_copies
                     .on_report(word, needs.election);
             }
-            Event::Resignation(word) => {
+            ConsensusMessage::Resignation(word) => {
                 self.giving_way.on_resignation(needs.now.mono_ns);
                 needs.outbox.submit(ExecutorInput::Resigned(word));
             }

@@ -13,8 +13,8 @@ use taranis_transport::{
 use crate::{
     consensus::{
         codecs::{
+            ConsensusMessage,
             backup::{BackupResponse, Snapshot},
-            ingress::ChallengeResponse,
         },
         evidence::Rank,
         members::Members,
@@ -42,14 +42,6 @@ needs! {
 /// The component that answers the requests of members, backup nodes and standby nodes.
 #[derive(Debug, Default)]
 pub(crate) struct BackupQueries;
-
-/// A response to an authentication challenge.
-#[derive(Clone, Debug)]
-pub(crate) struct Proof {
-    correlation_id: i64,
-    session_id: i64,
-    encoded_credentials: Vec<u8>,
-}
 
 /// A view of the member's state from which a backup response is built.
 struct BackupView<'a> {
@@ -109,7 +101,7 @@ impl Component for BackupQueries {
     /// standby node.
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut BackupQueriesNeeds<'_>,
     ) -> Result<(), ModuleError> {
         match event {
@@ -130,10 +122,9 @@ impl Component for BackupQueries {
                     }
                 }
             }
-            Event::Proof(proof) => {
-                needs
-                    .sessions
-                    .on_challenge_response(&proof.message(), needs.log.time(*needs.now));
+            Event::Message(ConsensusMessage::ChallengeResponse(response)) => {
+                let time = needs.log.time(*needs.now);
+                needs.sessions.on_challenge_response(response, time);
             }
             _ => {}
         }
@@ -184,24 +175,6 @@ fn answer_member(
         .view()
         .answer(correlation_id, if is_seed { 0 } else { up_to });
     needs.peers.send_bytes(To::Member(member), &answer)
-}
-
-impl Proof {
-    pub(crate) fn of(response: &ChallengeResponse<'_>) -> Self {
-        Self {
-            correlation_id: response.correlation_id,
-            session_id: response.cluster_session_id,
-            encoded_credentials: response.encoded_credentials.to_vec(),
-        }
-    }
-
-    fn message(&self) -> ChallengeResponse<'_> {
-        ChallengeResponse {
-            correlation_id: self.correlation_id,
-            cluster_session_id: self.session_id,
-            encoded_credentials: &self.encoded_credentials,
-        }
-    }
 }
 
 impl BackupView<'_> {

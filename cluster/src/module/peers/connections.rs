@@ -6,6 +6,7 @@ use taranis_runtime::{clock::Now, sbe::Message as _};
 use super::duplicates::DuplicateWatch;
 use crate::{
     consensus::{
+        codecs::ConsensusMessage,
         lateness::LeaderRefusal,
         protocol::{ExecutorInput, To},
     },
@@ -116,7 +117,7 @@ impl Component for Connections {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut ConnectionsNeeds<'_>,
     ) -> Result<(), ModuleError> {
         match event {
@@ -129,7 +130,7 @@ impl Component for Connections {
                     needs.faults.check(needs.peers.send_bytes(To::All, bytes));
                 }
             }
-            Event::LeaderRefusal(word)
+            Event::Message(ConsensusMessage::LeaderRefusal(word))
                 if needs.election.following().map(|it| it.term)
                     == Some(word.leadership_term_id) =>
             {

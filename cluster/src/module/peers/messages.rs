@@ -2,25 +2,15 @@
 
 use taranis_runtime::sbe::Message as _;
 
-use super::backups::Proof;
 use crate::{
-    archive_ops::offer::BackupInfo,
     consensus::{
         codecs::{ConsensusMessage, consensus, roster::RosterMessage},
         evidence::Rank,
         identity::Trailer,
         protocol::{self, Packet},
-        read_index::ReadMessage,
         roster::{self, RosterVersion},
     },
-    module::{
-        commands::{activation::VersionsMessage, termination::TerminationMessage},
-        events::Event,
-        membership::{change_requests::Request, roster::RosterEvent},
-        repair::{OutputMessage, Supplied, TailMessage},
-        services::history::HistoryMessage,
-        sessions::NodeRequest,
-    },
+    module::membership::roster::RosterEvent,
 };
 
 /// An election message received from another member.
@@ -96,81 +86,6 @@ pub(super) fn roster_event(
         ),
         _ => None,
     }
-}
-
-/// Converts a message for the components.
-pub(super) fn event_of(
-    message: ConsensusMessage<'_>,
-    encoded: &[u8],
-    sender: Option<i32>,
-) -> Option<Event> {
-    use {ConsensusMessage as M, TerminationMessage as T};
-    Some(match message {
-        M::TerminationPosition(wanted) => Event::Termination(T::Wanted(wanted)),
-        M::TerminationAck(ack) => Event::Termination(T::Reached(ack)),
-        M::BackupQuery(query) => Event::NodeRequest(NodeRequest::of_backup(&query, encoded)),
-        M::HeartbeatRequest(request) => Event::NodeRequest(request.into()),
-        M::StandbySnapshot(taken) => Event::NodeRequest(taken.into()),
-        M::ChallengeResponse(response) => Event::Proof(Proof::of(&response)),
-        M::BackupResponse(response) => Event::BackupInfo(BackupInfo::of(&response)),
-        M::ServiceDigest(digest) => Event::Digest(digest),
-        M::CheckpointQuery(it) => Event::History(HistoryMessage::Query(it)),
-        M::CheckpointAnswer(it) => Event::History(it.into()),
-        M::VersionsQuery(it) => Event::Versions(VersionsMessage::Query(it)),
-        M::VersionsAnswer(it) => Event::Versions(VersionsMessage::Answer(it)),
-        M::ReadIndex(it) => Event::Read(ReadMessage::ReadIndex(it)),
-        M::Confirm(it) => Event::Read(ReadMessage::Confirm(it)),
-        M::Echo(it) => Event::Read(ReadMessage::Echo(it)),
-        M::Grant(it) => Event::Read(ReadMessage::Grant(it)),
-        M::LogQuery(query) => Event::LogQuery(query),
-        M::LogBytes(bytes) => Event::LogBytes(Supplied::new(bytes, sender)),
-        M::TailQuery(query) => Event::Tail(TailMessage::Query(query)),
-        M::TailAnswer(answer) => Event::Tail(TailMessage::of(&answer)?),
-        M::OutputQuery(query) => Event::OutputRepair(OutputMessage::Query(query)),
-        M::HashedOutputQuery(query) => Event::OutputRepair(OutputMessage::HashedQuery(query)),
-        M::OutputBytes(bytes) => Event::OutputRepair(bytes.into()),
-        M::NewestSnapshotQuery(it) => Event::NewestSnapshotQuery {
-            member_id: it.member_id,
-        },
-        M::NewestSnapshot(it) => Event::NewestSnapshot {
-            log_position: it.log_position,
-        },
-        M::SnapshotWanted(it) => Event::SnapshotWanted {
-            log_position: it.log_position,
-        },
-        M::Lateness(word) => Event::Lateness(word),
-        M::MemberState(state) => Event::MemberState(state),
-        M::Resignation(word) => Event::Resignation(word),
-        M::LeaderRefusal(word) => Event::LeaderRefusal(word),
-        M::SentPosition(word) => Event::SentPosition(word),
-        M::Probe(probe) => Event::Probe(probe),
-        M::CopyFailure(failure) => Event::CopyFailure(failure),
-        M::GetReady(word) => Event::GetReady(word),
-        M::ChangeRequest(request) => Event::ChangeRequest(Request::of(&request)),
-        M::ChangeAnswer(answer) => Event::ChangeAnswer {
-            correlation_id: answer.correlation_id,
-            verdict: answer.verdict,
-            text: answer.text.to_vec(),
-        },
-        M::CanvassPosition(_)
-        | M::RequestVote(_)
-        | M::Vote(_)
-        | M::NewLeadershipTerm(_)
-        | M::AppendPosition(_)
-        | M::CommitPosition(_)
-        | M::CatchupPosition(_)
-        | M::StopCatchup(_)
-        | M::HeartbeatResponse(_)
-        | M::AddPassiveMember(_)
-        | M::ClusterMembersChange(_)
-        | M::SnapshotRecordingQuery(_)
-        | M::SnapshotRecordings(_)
-        | M::JoinCluster(_)
-        | M::Introduction(_)
-        | M::Hello(_)
-        | M::RosterMessage(_)
-        | M::Unknown(_) => return None,
-    })
 }
 
 /// Converts a message for the election. Returns `None` for other messages, such as those of backup

@@ -4,6 +4,7 @@ pub(super) mod backups;
 pub(super) mod connections;
 mod duplicates;
 mod identity_filter;
+pub(super) mod inbox;
 pub(super) mod introductions;
 pub(super) mod messages;
 pub(super) mod origins;
@@ -38,7 +39,8 @@ use crate::{
 };
 use duplicates::Senders;
 use identity_filter::IdentityFilter;
-use messages::{FromMember, encode, event_of, from_member, is_query, roster_event};
+use inbox::Inbox;
+use messages::{FromMember, encode, from_member, is_query, roster_event};
 use retry::Retry;
 use tail_probe::TailProbe;
 
@@ -56,7 +58,6 @@ pub(crate) struct Peers {
     subscription: Subscription,
     peers: Vec<Peer>,
     received: VecDeque<FromMember>,
-    events: VecDeque<Event>,
     /// The messages whose offer failed. They are retried until the election changes state.
     unsent: Vec<(To, protocol::Message)>,
     buffer: [u8; MESSAGE_MAX],
@@ -140,7 +141,6 @@ impl Connecting {
             subscription,
             peers: self.peers,
             received: VecDeque::with_capacity(FRAGMENT_LIMIT),
-            events: VecDeque::new(),
             unsent: Vec::new(),
             buffer: [0; MESSAGE_MAX],
             framed: Vec::with_capacity(2 * MESSAGE_MAX),
@@ -282,15 +282,16 @@ impl Peers {
         }
     }
 
-    /// Receives messages from other members, and queues each for the election or as an event.
+    /// Receives messages from other members, and queues each for the election or in `inbox`.
     /// Drops those that come from another cluster, or from a node that the roster does not name.
     pub(crate) fn poll(
         &mut self,
         mut membership: Option<&mut Membership>,
         now_ns: i64,
+        inbox: &mut Inbox,
         faults: &mut Faults,
     ) -> usize {
-        // The place of each query among the events, and its session id.
+        // The place of each query in the inbox, and its session id.
         let mut queries = Vec::new();
         let own_id = self.identity.trailer().member_id;
         let count = self.subscription.poll(FRAGMENT_LIMIT, |fragment| {
@@ -323,7 +324,7 @@ impl Peers {
                     .ok()
                     .and_then(|it| roster_event(it, trailer))
                 {
-                    Some(Ok(event)) => return self.events.push_back(Event::Roster(event)),
+                    Some(Ok(event)) => return inbox.push_event(Event::Roster(event)),
                     Some(Err(fault)) => return faults.report(ModuleError::BadRoster { fault }),
                     None => {}
                 }
@@ -334,16 +335,12 @@ impl Peers {
                     return;
                 }
             }
-            queries.extend(is_query.then_some((self.events.len(), fragment.header.session_id)));
+            queries.extend(is_query.then_some((inbox.len(), fragment.header.session_id)));
             let stamp = trailer.and_then(|it| it.sender?.stamp);
             match decoded {
                 Ok(message) => match from_member(&message, stamp) {
                     Some(for_election) => self.received.push_back(for_election),
-                    None => self.events.extend(event_of(
-                        message,
-                        fragment.payload,
-                        trailer.map(|it| it.member_id),
-                    )),
+                    None => inbox.push(message, fragment.payload, trailer.map(|it| it.member_id)),
                 },
                 Err(malformed) => faults.report(ModuleError::Malformed {
                     stream: "consensus stream",
@@ -352,10 +349,7 @@ impl Peers {
             }
         });
         for (at, session_id) in queries {
-            let source = self.source_of(session_id).unwrap_or_default();
-            if let Some(Event::NodeRequest(request)) = self.events.get_mut(at) {
-                request.source = source;
-            }
+            inbox.set_source(at, self.source_of(session_id).unwrap_or_default());
         }
         count
     }
@@ -369,11 +363,6 @@ impl Peers {
     /// Takes the oldest queued election message.
     pub(crate) fn next(&mut self) -> Option<FromMember> {
         self.received.pop_front()
-    }
-
-    /// Takes the oldest queued message that is meant for a component.
-    pub(super) fn next_event(&mut self) -> Option<Event> {
-        self.events.pop_front()
     }
 
     /// Returns the number of messages and probes sent since the last call.

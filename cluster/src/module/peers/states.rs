@@ -2,6 +2,7 @@
 
 use crate::{
     consensus::{
+        codecs::ConsensusMessage,
         lateness::{MemberState, Obstacle},
         protocol::Code,
     },
@@ -187,10 +188,10 @@ impl Component for StateExchange {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut StateExchangeNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        if let Event::MemberState(state) = event
+        if let Event::Message(ConsensusMessage::MemberState(state)) = event
             && needs.members.others().any(|it| it.id == state.member_id)
         {
             // A member that has just started needs the others' clocks before it can win an election.

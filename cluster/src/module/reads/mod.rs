@@ -82,7 +82,11 @@ impl Component for Reads {
         }
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut ReadsNeeds<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event<'_>,
+        needs: &mut ReadsNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         if let Event::Read(message) = event {
             self.pipeline(needs).on_message(message, needs);
         }

@@ -6,7 +6,7 @@ use taranis_archive::{
 };
 
 use super::{
-    RepairNeeds, Supplied,
+    RepairNeeds, Term,
     ranges::{DamagedRanges, INTERVAL_NS},
     reads::Purpose,
 };
@@ -103,27 +103,39 @@ impl LogRepair {
     }
 
     /// Has the archive write a member's bytes, if they belong to this log and are still needed.
-    pub(super) fn on_bytes(&mut self, supplied: &Supplied, needs: &mut RepairNeeds<'_>) {
-        self.leader_ns = supplied
-            .has_leader
-            .then_some(needs.now.mono_ns)
-            .or(self.leader_ns);
-        if let Some(damage) = self.damage.replaced_by(supplied.position, &supplied.bytes)
+    pub(super) fn on_bytes(
+        &mut self,
+        supplied: &LogBytes<'_>,
+        sender: Option<i32>,
+        needs: &mut RepairNeeds<'_>,
+    ) {
+        if supplied.leader_member_id >= 0 {
+            self.leader_ns = Some(needs.now.mono_ns);
+        }
+        let (id, base) = (supplied.leadership_term_id, supplied.term_base_log_position);
+        let term = (id >= 0).then_some(Term { id, base });
+        if let Some(damage) = self.damage.replaced_by(supplied.position, supplied.bytes)
             && let end = damage.range.end
-            && needs.term_before(end).zip(supplied.term).map_or_else(
+            && needs.term_before(end).zip(term).map_or_else(
                 // A member that has installed a snapshot does not know the terms before it.
-                || supplied.is_committed && needs.is_committed(end),
+                || supplied.is_committed == 1 && needs.is_committed(end),
                 |(own, other)| own == other,
             )
         {
-            self.collect(damage, supplied, needs);
+            self.collect(damage, supplied.bytes, sender, needs);
             self.query(needs);
         }
     }
 
     /// Adds bytes to the batch that is being fetched, and has it written once it is complete.
-    fn collect(&mut self, damage: Damage, supplied: &Supplied, needs: &RepairNeeds<'_>) {
-        let (range, bytes, now_ns) = (damage.range.clone(), &supplied.bytes, needs.now.mono_ns);
+    fn collect(
+        &mut self,
+        damage: Damage,
+        bytes: &[u8],
+        sender: Option<i32>,
+        needs: &RepairNeeds<'_>,
+    ) {
+        let (range, now_ns) = (damage.range.clone(), needs.now.mono_ns);
         let due_ns = now_ns + INTERVAL_NS;
         match &mut self.fetched {
             Some(it) if it.damage.range.end == range.start => {
@@ -135,7 +147,7 @@ impl LogRepair {
             Some(it) if it.damage.range.contains(&range.start) => return,
             _ => {
                 self.write(needs);
-                let bytes = bytes.clone();
+                let bytes = bytes.to_vec();
                 self.fetched = Some(Fetched {
                     damage,
                     bytes,
@@ -144,7 +156,7 @@ impl LogRepair {
             }
         }
         let unit = self.damage.on_fetched(range.end, now_ns);
-        self.supplier = supplied.member_id.zip(unit);
+        self.supplier = sender.zip(unit);
         if self.damage.end_at(range.end).is_none() || range.end % BATCH == 0 {
             self.write(needs);
         }

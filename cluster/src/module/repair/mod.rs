@@ -30,6 +30,7 @@ use std::ops::Range;
 use taranis_archive::conductor::inspector::{Damage, RepairLink, Report};
 use taranis_runtime::clock::Now;
 
+pub(crate) use self::tail_supply::Answer;
 use self::{
     cut::Cut,
     log::LogRepair,
@@ -41,7 +42,6 @@ use self::{
     tail_supply::{Sound, TailSupply},
     validation::Validation,
 };
-pub(crate) use self::{output::OutputMessage, tail_supply::TailMessage};
 use super::{
     component::{Component, Create, Due, needs},
     control::Activity,
@@ -51,7 +51,7 @@ use super::{
 use crate::{
     archive_ops::link::{LogShape, RecordingInfo},
     consensus::{
-        codecs::repair::LogBytes,
+        codecs::ConsensusMessage,
         protocol::{ExecutorInput, State},
     },
     storage::recording_log::{At, RecordingLog, SnapshotSet},
@@ -135,32 +135,6 @@ impl RepairStart {
     /// Returns whether the log has checksums, so that a doubtful end is compared instead of cut.
     pub(crate) const fn has_checksums(&self) -> bool {
         self.shape.is_some()
-    }
-}
-
-/// An owned copy of a [`LogBytes`] message.
-#[derive(Debug)]
-pub(crate) struct Supplied {
-    /// The sender, if the message names it.
-    member_id: Option<i32>,
-    position: i64,
-    term: Option<Term>,
-    is_committed: bool,
-    has_leader: bool,
-    bytes: Vec<u8>,
-}
-
-impl Supplied {
-    pub(crate) fn new(message: LogBytes<'_>, member_id: Option<i32>) -> Self {
-        let (id, base) = (message.leadership_term_id, message.term_base_log_position);
-        Self {
-            member_id,
-            position: message.position,
-            term: (id >= 0).then_some(Term { id, base }),
-            is_committed: message.is_committed == 1,
-            has_leader: message.leader_member_id >= 0,
-            bytes: message.bytes.to_vec(),
-        }
     }
 }
 
@@ -363,22 +337,30 @@ impl Component for Repair {
         self.snapshot.on_election();
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut RepairNeeds<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event<'_>,
+        needs: &mut RepairNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         match event {
             Event::Elected { .. } => self.validation.on_elected(needs),
-            Event::LogQuery(query) => self.log.on_query(query, self.verified(), needs),
-            Event::LogBytes(supplied) => self.log.on_bytes(supplied, needs),
-            Event::Tail(TailMessage::Query(query)) => self.tail_supply.on_query(query, needs),
-            Event::Tail(TailMessage::Answer(answer)) => {
+            Event::Message(message) => match message {
+                ConsensusMessage::LogQuery(query) => {
+                    self.log.on_query(query, self.verified(), needs)
+                }
+                ConsensusMessage::TailQuery(query) => self.tail_supply.on_query(query, needs),
+                ConsensusMessage::BackupResponse(response) => self.snapshot.on_response(response),
+                _ => self.output.on_message(message, needs),
+            },
+            Event::LogBytes(supplied, sender) => self.log.on_bytes(supplied, *sender, needs),
+            Event::TailAnswer(answer) => {
                 if let (Some(tail), None) = (&mut self.tail, &self.cut) {
                     tail.on_answer(answer, needs);
                     self.cut = tail.cut.take();
                 }
                 self.lost_end.iter_mut().for_each(|it| it.on_answer(answer));
             }
-            Event::OutputRepair(message) => self.output.on_message(message, needs),
             Event::OutputSourceQuery(query) => sources::answer(*query, needs)?,
-            Event::BackupInfo(response) => self.snapshot.on_response(response),
             _ => {}
         }
         Ok(())

@@ -14,35 +14,16 @@ use taranis_transport::frame::DataHeader;
 
 use super::{RepairNeeds, frames::UNIT, log::BLOCK, ranges::DamagedRanges, reads};
 use crate::consensus::{
-    codecs::repair::{HashedOutputQuery, OutputBytes, OutputQuery},
+    codecs::{
+        ConsensusMessage,
+        repair::{HashedOutputQuery, OutputBytes, OutputQuery},
+    },
     output::{Cursor, MESSAGE_MAX, TERM_LENGTH},
     protocol::To,
 };
 
 /// The next message begins within this distance, even after the longest message and a term's padding.
 const SEARCH_LENGTH: i64 = 3 * MESSAGE_MAX as i64;
-
-/// An owned copy of a message of this repair.
-#[derive(Debug)]
-pub(crate) enum OutputMessage {
-    Query(OutputQuery),
-    HashedQuery(HashedOutputQuery),
-    Bytes {
-        position: i64,
-        format: i32,
-        bytes: Vec<u8>,
-    },
-}
-
-impl From<OutputBytes<'_>> for OutputMessage {
-    fn from(message: OutputBytes<'_>) -> Self {
-        Self::Bytes {
-            position: message.position,
-            format: message.format,
-            bytes: message.bytes.to_vec(),
-        }
-    }
-}
 
 /// Both sides of the repair of output streams.
 #[derive(Debug, Default)]
@@ -98,11 +79,11 @@ impl OutputRepair {
     }
 
     /// Has the archive read what a member asks for, or write what a member has supplied.
-    pub(super) fn on_message(&self, message: &OutputMessage, needs: &mut RepairNeeds<'_>) {
+    pub(super) fn on_message(&self, message: &ConsensusMessage<'_>, needs: &mut RepairNeeds<'_>) {
         match *message {
-            OutputMessage::Query(_) if needs.comparison.state_differs() => {}
-            OutputMessage::Query(query) => read_for(query, needs),
-            OutputMessage::HashedQuery(hashed) => {
+            ConsensusMessage::OutputQuery(_) if needs.comparison.state_differs() => {}
+            ConsensusMessage::OutputQuery(query) => read_for(query, needs),
+            ConsensusMessage::HashedOutputQuery(hashed) => {
                 let (position, hash) = (hashed.cursor_position, hashed.cursor_hash);
                 let query = OutputQuery {
                     position: hashed.position,
@@ -122,18 +103,16 @@ impl OutputRepair {
                     );
                 }
             }
-            OutputMessage::Bytes {
-                position,
-                format,
-                ref bytes,
-            } => {
-                let streams = self.streams.values();
-                let mut replaced = streams.filter_map(|it| it.replaced_by(position, bytes));
-                let damage = replaced.find(|it| it.format == format);
+            ConsensusMessage::OutputBytes(supplied) => {
+                let (streams, bytes) = (self.streams.values(), supplied.bytes);
+                let mut replaced =
+                    streams.filter_map(|it| it.replaced_by(supplied.position, bytes));
+                let damage = replaced.find(|it| it.format == supplied.format);
                 if let (Some(link), Some(damage)) = (&needs.repair_start.link, damage) {
-                    link.send(Request::Write(damage, bytes.clone()));
+                    link.send(Request::Write(damage, bytes.to_vec()));
                 }
             }
+            _ => {}
         }
     }
 

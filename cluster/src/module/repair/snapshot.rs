@@ -7,7 +7,10 @@ use crate::{
         replication::Origin,
         snapshot_fetch::{Copies, SnapshotFetch, Source},
     },
-    consensus::{codecs::repair::SnapshotWanted, protocol::To},
+    consensus::{
+        codecs::{backup::BackupResponse, repair::SnapshotWanted},
+        protocol::To,
+    },
     module::{
         control::Activity, error::ModuleError, events::Event, monitoring::alarm::STALL_NS,
         peers::origins::copy_timeout_ns,
@@ -90,12 +93,12 @@ impl SnapshotRepair {
         }
     }
 
-    pub(super) fn on_response(&mut self, response: &BackupInfo) {
+    pub(super) fn on_response(&mut self, response: &BackupResponse<'_>) {
         if self
             .query
             .is_some_and(|(id, _)| id == response.correlation_id)
         {
-            self.response = Some(response.clone());
+            self.response = Some(BackupInfo::of(response));
         }
     }
 

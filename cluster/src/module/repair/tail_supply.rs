@@ -70,13 +70,6 @@ pub(super) struct Sound<'a> {
     pub(super) follows_damage: bool,
 }
 
-/// An owned copy of a message of the comparison.
-#[derive(Debug)]
-pub(crate) enum TailMessage {
-    Query(TailQuery),
-    Answer(Answer),
-}
-
 /// An owned copy of a valid [`TailAnswer`].
 #[derive(Debug)]
 pub(crate) struct Answer {
@@ -91,7 +84,7 @@ pub(crate) struct Answer {
     pub(super) bytes: Vec<u8>,
 }
 
-impl TailMessage {
+impl Answer {
     /// Copies an answer, unless it is malformed.
     pub(crate) fn of(answer: &TailAnswer<'_>) -> Option<Self> {
         let status = Status::of(answer)?;
@@ -99,21 +92,19 @@ impl TailMessage {
             && answer.end % UNIT as i64 == 0
             && answer.bytes.len().is_multiple_of(UNIT)
             && answer.bytes.is_empty() != matches!(status, Status::Unverified | Status::Verified);
-        is_valid.then(|| {
-            Self::Answer(Answer {
-                position: answer.position,
-                end: answer.end,
-                rank: Rank {
-                    term: answer.log_leadership_term_id,
-                    position: answer.log_position,
-                },
-                crc: answer.crc,
-                status,
-                member_id: answer.member_id,
-                leader_member_id: answer.leader_member_id,
-                is_impaired: answer.is_impaired == 1,
-                bytes: answer.bytes.to_vec(),
-            })
+        is_valid.then(|| Self {
+            position: answer.position,
+            end: answer.end,
+            rank: Rank {
+                term: answer.log_leadership_term_id,
+                position: answer.log_position,
+            },
+            crc: answer.crc,
+            status,
+            member_id: answer.member_id,
+            leader_member_id: answer.leader_member_id,
+            is_impaired: answer.is_impaired == 1,
+            bytes: answer.bytes.to_vec(),
         })
     }
 }

@@ -83,7 +83,7 @@ impl Component for FitnessWatch {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut FitnessWatchNeeds<'_>,
     ) -> Result<(), ModuleError> {
         if let Event::Elected { leader, .. } = *event {

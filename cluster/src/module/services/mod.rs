@@ -28,7 +28,6 @@ use super::{
     error::ModuleError,
     faults::Faults,
     log::Log,
-    membership::change_requests::Request,
     snapshot::requests::SnapshotRequests,
 };
 use crate::{
@@ -119,8 +118,8 @@ pub(crate) struct Services {
     closings: VecDeque<i64>,
     /// The unanswered membership queries from tools.
     queries: VecDeque<ClusterMembersQuery>,
-    /// The latest unanswered request to change the members. A tool repeats one that is dropped.
-    change_request: Option<Request>,
+    /// The latest unanswered request to change the members, encoded. A tool repeats one that is dropped.
+    change_request: Option<Vec<u8>>,
     /// The unanswered queries of services that lack output.
     source_queries: Vec<OutputSourceQuery>,
     reports: ServiceReports,
@@ -251,7 +250,9 @@ impl Services {
                 }
                 Ok(FromService::TypesPart(_)) => requests.types().push(message.payload),
                 Ok(FromService::OutputEnd(end)) => self.reports.on_output_end(end),
-                Ok(FromService::ChangeRequest(it)) => self.change_request = Some(Request::of(&it)),
+                Ok(FromService::ChangeRequest(_)) => {
+                    self.change_request = Some(message.payload.to_vec())
+                }
                 Ok(FromService::ScheduleTimer(timer)) => {
                     if let Some(kept) = &mut self.kept {
                         kept.on_schedule(&timer, message.payload);
@@ -339,7 +340,7 @@ impl Services {
     }
 
     /// Takes the unanswered request to change the members.
-    pub(super) const fn take_change_request(&mut self) -> Option<Request> {
+    pub(super) const fn take_change_request(&mut self) -> Option<Vec<u8>> {
         self.change_request.take()
     }
 

@@ -94,7 +94,11 @@ impl Component for Clients {
         needs.sessions.prepare_for_election(log_position);
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut ClientsNeeds<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event<'_>,
+        needs: &mut ClientsNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         match *event {
             Event::MembersChanged => needs.sessions.set_members(needs.members.all()),
             // Sessions outlast a restart of the whole cluster, but not a restore.

@@ -7,7 +7,10 @@ use super::{
 };
 use crate::{
     consensus::{
-        codecs::repair::{NewestSnapshot, NewestSnapshotQuery, SnapshotWanted},
+        codecs::{
+            ConsensusMessage,
+            repair::{NewestSnapshot, NewestSnapshotQuery, SnapshotWanted},
+        },
         protocol::{Effect, To},
     },
     module::{
@@ -122,7 +125,7 @@ impl Component for Snapshots {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut SnapshotsNeeds<'_>,
     ) -> Result<(), ModuleError> {
         match *event {
@@ -150,23 +153,23 @@ impl Component for Snapshots {
                 let newest = needs.recording_log.snapshot();
                 (self.retake).on_replacement(newest.map_or(-1, |it| it.log_position));
             }
-            Event::NewestSnapshotQuery { member_id } => {
+            Event::Message(ConsensusMessage::NewestSnapshotQuery(query)) => {
                 if let Some(newest) = needs.recording_log.snapshot() {
                     let log_position = newest.log_position;
-                    needs
-                        .outbox
-                        .send(To::Member(member_id), &NewestSnapshot { log_position });
+                    needs.outbox.send(
+                        To::Member(query.member_id),
+                        &NewestSnapshot { log_position },
+                    );
                 }
             }
             // Aeron's container takes every snapshot.
-            Event::NewestSnapshot { log_position }
-                if log_position > self.superseded_before && needs.services.read_from_archive() =>
+            Event::Message(ConsensusMessage::NewestSnapshot(newest))
+                if newest.log_position > self.superseded_before
+                    && needs.services.read_from_archive() =>
             {
-                let is_sent = needs
-                    .services
-                    .send_message(&NewestSnapshot { log_position })?;
+                let is_sent = needs.services.send_message(&newest)?;
                 if is_sent {
-                    self.superseded_before = log_position;
+                    self.superseded_before = newest.log_position;
                 }
             }
             _ => {}

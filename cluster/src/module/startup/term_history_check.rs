@@ -124,7 +124,7 @@ impl Component for HistoryCheck {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut HistoryCheckNeeds<'_>,
     ) -> Result<(), ModuleError> {
         let ticket = match event {

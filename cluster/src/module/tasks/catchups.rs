@@ -85,7 +85,7 @@ impl Component for Catchups {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut CatchupsNeeds<'_>,
     ) -> Result<(), ModuleError> {
         match *event {

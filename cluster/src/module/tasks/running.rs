@@ -50,7 +50,11 @@ impl Component for RunningTasks {
         self.show(needs.control);
     }
 
-    fn on_event(&mut self, event: &Event, needs: &mut TaskNeeds<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event<'_>,
+        needs: &mut TaskNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         match event {
             // The archive link notices the dropped handle and stops the replication.
             Event::Effect(Effect::StopReplication) => {

@@ -8,7 +8,10 @@ use super::{Difference, DigestKind, Digests, Round, releases::Releases, round::O
 use crate::{
     consensus::{
         checkpoint::HASH_FACTOR,
-        codecs::digest::{DIGEST_VERSION_FACTOR, ServiceDigest},
+        codecs::{
+            ConsensusMessage,
+            digest::{DIGEST_VERSION_FACTOR, ServiceDigest},
+        },
         protocol::To,
     },
     module::{
@@ -103,10 +106,10 @@ impl Component for DigestExchange {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut DigestExchangeNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        if let Event::Digest(digest) = event
+        if let Event::Message(ConsensusMessage::ServiceDigest(digest)) = event
             && digest.member_id != needs.own.id
             && needs.members.get(digest.member_id).is_some()
         {

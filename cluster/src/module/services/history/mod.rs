@@ -19,7 +19,7 @@ use self::questions::Questions;
 use crate::{
     consensus::{
         checkpoint::{Checkpoint, CheckpointAnswer, CheckpointQuery, HASH_FACTOR, series_of},
-        codecs::digest::EndReads,
+        codecs::{ConsensusMessage, digest::EndReads},
         protocol::To,
     },
     module::{
@@ -37,27 +37,6 @@ needs! {
     struct HistoryNeeds;
     mut: services, requests, checkpoints, comparison, recording_log, faults, outbox;
     ref: context, own, members, log, now, counters, election;
-}
-
-/// A message about checkpoints from another member.
-#[derive(Debug)]
-pub(crate) enum HistoryMessage {
-    Query(CheckpointQuery),
-    Answer {
-        service_id: i32,
-        position: i64,
-        checkpoint: Option<Checkpoint>,
-    },
-}
-
-impl From<CheckpointAnswer<'_>> for HistoryMessage {
-    fn from(answer: CheckpointAnswer<'_>) -> Self {
-        Self::Answer {
-            service_id: answer.service_id,
-            position: answer.position,
-            checkpoint: Checkpoint::decode(answer.checkpoint).ok(),
-        }
-    }
 }
 
 /// How far the comparison of one series of a service has come.
@@ -153,7 +132,11 @@ impl Component for History {
     /// Checkpoints cover only the committed log, so they stay valid.
     fn on_election(&mut self, _: i64, _: &mut HistoryNeeds<'_>) {}
 
-    fn on_event(&mut self, event: &Event, needs: &mut HistoryNeeds<'_>) -> Result<(), ModuleError> {
+    fn on_event(
+        &mut self,
+        event: &Event<'_>,
+        needs: &mut HistoryNeeds<'_>,
+    ) -> Result<(), ModuleError> {
         match *event {
             Event::Elected { leader, .. } => {
                 let comparison_end = (needs.log.latest_time(), needs.log.applied());
@@ -168,14 +151,14 @@ impl Component for History {
                 let member_id = needs.own.id;
                 (needs.faults).check(needs.services.send_message(&EndReads { member_id }));
             }
-            Event::History(HistoryMessage::Query(query)) => needs.answer(&query),
-            Event::History(HistoryMessage::Answer {
-                service_id,
-                position,
-                checkpoint,
-            }) => {
-                if let Some(own) = self.questions.pop_if_for(service_id, position) {
-                    self.settle(own, checkpoint, "the leader", needs);
+            Event::Message(ConsensusMessage::CheckpointQuery(query)) => needs.answer(&query),
+            Event::Message(ConsensusMessage::CheckpointAnswer(answer)) => {
+                if let Some(own) = self
+                    .questions
+                    .pop_if_for(answer.service_id, answer.position)
+                {
+                    let recorded = Checkpoint::decode(answer.checkpoint).ok();
+                    self.settle(own, recorded, "the leader", needs);
                 }
             }
             Event::Closing => {

@@ -102,7 +102,7 @@ impl Component for CallerBinding {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut CallerBindingNeeds<'_>,
     ) -> Result<(), ModuleError> {
         if matches!(event, Event::Elected { leader, .. } if *leader == needs.own.id) {

@@ -167,7 +167,7 @@ impl Component for ClientIngress {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut ClientIngressNeeds<'_>,
     ) -> Result<(), ModuleError> {
         match event {

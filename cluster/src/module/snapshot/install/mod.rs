@@ -27,7 +27,7 @@ use crate::{
         snapshot_fetch::{Copies, SnapshotFetch, Source},
     },
     consensus::{
-        codecs::repair::SnapshotWanted,
+        codecs::{ConsensusMessage, backup::BackupResponse, repair::SnapshotWanted},
         protocol::{Effect, ExecutorInput, Install, Outcome, Ticket, To},
     },
     module::{
@@ -184,7 +184,7 @@ impl Component for SnapshotInstaller {
 
     fn on_event(
         &mut self,
-        event: &Event,
+        event: &Event<'_>,
         needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Result<(), ModuleError> {
         let install = |ticket: Option<_>, leader, committed| SnapshotInstall {
@@ -210,8 +210,8 @@ impl Component for SnapshotInstaller {
             Event::InstallFrom { member } if self.under_way.is_none() => {
                 self.under_way = Some(install(None, member, needs.election.append().position()));
             }
-            Event::BackupInfo(ref response) if self.awaits(response) => {
-                self.response = Some(response.clone())
+            Event::Message(ConsensusMessage::BackupResponse(it)) if self.awaits(&it) => {
+                self.response = Some(BackupInfo::of(&it));
             }
             _ => {}
         }
@@ -220,7 +220,7 @@ impl Component for SnapshotInstaller {
 }
 
 impl SnapshotInstaller {
-    fn awaits(&self, response: &BackupInfo) -> bool {
+    fn awaits(&self, response: &BackupResponse<'_>) -> bool {
         let step = self.under_way.as_ref().map(|it| &it.step);
         matches!(step, Some(Step::Ask(_, Some(id))) if *id == response.correlation_id)
     }
