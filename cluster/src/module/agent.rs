@@ -1,8 +1,5 @@
 //! The consensus module's agent, which takes a member through startup, operation and shutdown.
 
-use std::path::PathBuf;
-
-use taranis_archive::{client::ArchiveContext, conductor::inspector::RepairLink};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::{Cycle, CycleIo as _},
@@ -10,22 +7,17 @@ use taranis_runtime::{
     log_limiter::LogLimiter,
     scheduler::{Depth, Probe},
 };
-use taranis_transport::{client::Aeron, security::AccessControl};
 
 use super::{
-    context::ModuleContext,
     embedding::Embedding,
     error::{ModuleError, category::WARNING_PREFIX},
     files::ModuleFiles,
     leadership::departure::{Departure, DepartureRunner},
     member::RunningMember,
-    repair::RepairStart,
-    startup::{single_read::SingleRead, stages::Starting},
+    startup::stages::{ModuleSetup, Starting},
     wake::SOON_NS,
 };
-use crate::{
-    archive_ops::login::Credentials, consensus::versions::Validator, storage::mark::ClusterMark,
-};
+use crate::storage::mark::ClusterMark;
 
 /// The halt reason of a node that has installed its leader's snapshot and must be restarted on the
 /// same directories. See [`needs_restart`](crate::node::needs_restart).
@@ -33,6 +25,7 @@ pub(crate) const NEEDS_RESTART: &str =
     "has installed its leader's snapshot; its node must be restarted to load that snapshot";
 
 const REMOVED: &str = "stopped because it was removed from its cluster; its files are kept";
+const SHUT_DOWN: &str = "stopped because an operator shut the cluster down";
 
 /// The agent that makes its node a member of a cluster.
 ///
@@ -43,10 +36,12 @@ pub(crate) struct ConsensusModule {
     name: String,
     stage: Stage,
     /// The mark file, through which tools find and monitor the module.
-    mark: Option<ClusterMark>,
+    mark: ClusterMark,
     error_limiter: LogLimiter,
-    on_termination: Option<Halt>,
+    /// Halts the node when an operator shuts the cluster down, or when the node needs a restart.
+    halt: Halt,
     leaving: DepartureRunner,
+    /// Whether the module keeps histograms of where a message's time goes.
     samples_stages: bool,
     embedding: Embedding,
 }
@@ -60,121 +55,36 @@ enum Stage {
 }
 
 impl ConsensusModule {
-    /// Creates a module that has not started yet.
-    ///
-    /// The module reaches its archive over IPC. An empty control channel means Aeron's default, and
-    /// the response stream is always the one for this cluster's consensus module (08 §3.1).
-    ///
-    /// Create the mark file first, with `ClusterMark::create`. Without one, tools cannot see the
-    /// module's heartbeat or error log.
+    /// Creates a module that has not started yet. `departure` is shared with the thread that stops the
+    /// process, so that a leader can transfer its leadership before any agent is closed.
     ///
     /// # Errors
     /// [`ModuleError::Setting`] if a setting is invalid, and [`ModuleError::Contradiction`] if
     /// settings conflict.
     pub(crate) fn new(
-        aeron: Aeron,
-        (context, archive): (ModuleContext, ArchiveContext),
-        files: ModuleFiles,
-        mark: Option<ClusterMark>,
+        mut setup: ModuleSetup,
+        mark: ClusterMark,
+        halt: Halt,
+        departure: Departure,
+        embedding: Embedding,
+        samples_stages: bool,
     ) -> Result<Self, ModuleError> {
-        let members = context.check()?;
+        setup.single_read.note = setup.repair.as_ref().and_then(|_| mark.note());
         Ok(Self {
-            name: context.name(),
-            stage: Stage::Starting(Box::new(Starting::new(
-                aeron,
-                (context, archive),
-                members,
-                files,
-            ))),
+            name: setup.context.name(),
+            stage: Stage::Starting(Box::new(Starting::new(setup)?)),
             mark,
             error_limiter: LogLimiter::default(),
-            on_termination: None,
-            leaving: DepartureRunner::default(),
-            samples_stages: false,
-            embedding: Embedding::default(),
+            halt,
+            leaving: DepartureRunner::new(departure),
+            samples_stages,
+            embedding,
         })
-    }
-
-    /// Makes the module halt its node when an operator shuts the cluster down, or when the node
-    /// needs a restart. Use this if the process exists to run the module.
-    #[must_use]
-    pub(crate) fn with_halt(mut self, halt: Halt) -> Self {
-        self.on_termination = Some(halt);
-        self
-    }
-
-    /// Sets the state shared with the thread that stops the process, so that a leader can transfer
-    /// its leadership before any agent is closed.
-    pub(crate) fn departing(mut self, departure: Departure) -> Self {
-        self.leaving = DepartureRunner::new(departure);
-        self
-    }
-
-    pub(crate) fn with_embedding(self, embedding: Embedding) -> Self {
-        Self { embedding, ..self }
-    }
-
-    /// Sets whether the module keeps histograms of where a message's time goes.
-    pub(crate) const fn with_stage_histograms(mut self, is_on: bool) -> Self {
-        self.samples_stages = is_on;
-        self
-    }
-
-    /// Sets the rule by which the application version of a log, a snapshot or a leader is accepted.
-    pub(crate) fn with_validator(mut self, validator: Validator) -> Self {
-        if let Stage::Starting(starting) = &mut self.stage {
-            starting.validator = validator;
-        }
-        self
-    }
-
-    /// Sets the link to an archive in this process whose damage the module repairs. Only its checksums
-    /// allow a single read of the snapshot, because they keep damaged bytes from the services.
-    pub(crate) fn with_repair(mut self, link: Option<RepairLink>, single_read: SingleRead) -> Self {
-        if let Stage::Starting(starting) = &mut self.stage {
-            starting.single_read = single_read;
-            starting.single_read.note = link
-                .as_ref()
-                .and(self.mark.as_ref())
-                .and_then(ClusterMark::note);
-            starting.repair = RepairStart::new(link);
-        }
-        self
-    }
-
-    /// Sets the directory of the local archive, so that error messages can name it.
-    #[must_use]
-    pub(crate) fn with_archive_in(mut self, directory: PathBuf) -> Self {
-        if let Stage::Starting(starting) = &mut self.stage {
-            starting.archive_dir = directory;
-        }
-        self
-    }
-
-    /// Sets how clients are authenticated and authorised.
-    #[must_use]
-    pub(crate) fn with_access_control(mut self, access_control: AccessControl) -> Self {
-        if let Stage::Starting(starting) = &mut self.stage {
-            starting.access_control = access_control;
-        }
-        self
-    }
-
-    /// Sets the credentials that the module presents to its own archive and to those of other
-    /// members. With `None`, it uses the credentials in the archive context.
-    #[must_use]
-    pub(crate) fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
-        if let Stage::Starting(starting) = &mut self.stage {
-            starting.archive.set_credentials(credentials);
-        }
-        self
     }
 
     /// Updates the heartbeat in the mark file, and records pending errors.
     fn show(&mut self, cycle: &Cycle<'_>) {
-        if let Some(mark) = &mut self.mark {
-            mark.beat(cycle.now);
-        }
+        self.mark.beat(cycle.now);
         while let Some(fault) = self.stage.next_fault() {
             self.record(cycle, &fault);
         }
@@ -183,13 +93,8 @@ impl ConsensusModule {
     /// Writes the final state after the cluster has shut down, and then halts the node.
     fn terminate(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let turn = self.close_work(cycle)?;
-        if turn == WorkStatus::Finished
-            && let Some(halt) = &self.on_termination
-        {
-            halt.request(
-                &self.name,
-                "stopped because an operator shut the cluster down",
-            );
+        if turn == WorkStatus::Finished {
+            self.halt.request(&self.name, SHUT_DOWN);
         }
         Ok(turn)
     }
@@ -200,9 +105,7 @@ impl ConsensusModule {
             let fault = fault.trim_start_matches(WARNING_PREFIX);
             tracing::warn!("{}: {fault}{again}", self.name);
         }
-        if let Some(mark) = &mut self.mark {
-            mark.record(cycle.now, fault);
-        }
+        self.mark.record(cycle.now, fault);
     }
 }
 
@@ -223,10 +126,8 @@ impl Agent for ConsensusModule {
     }
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
-        if let Some(mark) = &self.mark {
-            mark.signal_ready(cycle.now);
-            mark.keep_up(cycle.heartbeats());
-        }
+        self.mark.signal_ready(cycle.now);
+        self.mark.keep_up(cycle.heartbeats());
         Ok(())
     }
 
@@ -270,21 +171,17 @@ impl Agent for ConsensusModule {
         if let Stage::Member(member) = &mut self.stage {
             member.all.local_stream_id = self.embedding.local_stream_id();
             self.embedding.publish(&member.all);
-        }
-        if let (Stage::Member(member), Some(halt)) = (&self.stage, &self.on_termination) {
             // Halt first, so that the services' own termination does not become the halt reason.
             if member.needs_restart() {
-                halt.request(&self.name, NEEDS_RESTART);
+                self.halt.request(&self.name, NEEDS_RESTART);
             } else if member.is_removed() {
-                halt.request(&self.name, REMOVED);
+                self.halt.request(&self.name, REMOVED);
             }
         }
         // In a shutdown, the thread of a service or of the Aeron client may stop before this one.
         let is_over = match worked {
             Err(ModuleError::ServiceGone { .. }) => self.leaving.is_requested(),
-            Err(ModuleError::AeronClosed)
-                if self.on_termination.as_ref().is_some_and(Halt::is_requested) =>
-            {
+            Err(ModuleError::AeronClosed) if self.halt.is_requested() => {
                 return self.close_work(cycle);
             }
             _ => false,
@@ -340,8 +237,6 @@ impl Agent for ConsensusModule {
 
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {
         self.embedding.publish_end();
-        if let Some(mark) = &self.mark {
-            mark.signal_terminated();
-        }
+        self.mark.signal_terminated();
     }
 }

@@ -36,7 +36,9 @@ use crate::{
     archive_ops::login::{ArchiveLogin, Credentials},
     backup::{ClusterBackup, Contexts},
     consensus::codecs::mark::ClusterComponentType,
-    module::{ConsensusModule, Departure, Embedding, ModuleError, ModuleFiles, SingleRead},
+    module::{
+        ConsensusModule, Departure, Embedding, ModuleError, ModuleFiles, ModuleSetup, SingleRead,
+    },
     service::{ClusteredService, ServiceContainer, ServiceContext, mark_spec},
     storage::{
         identity_files::{self, IdentityFiles},
@@ -230,22 +232,29 @@ pub(crate) fn module(
     let page_size = aeron.file_page_size();
     let mut mark = ClusterMark::create(&spec, page_size, &*environment.names, owners)?;
     let relay = mark.relay();
-    let module = ConsensusModule::new(aeron, (context, archive), files, Some(mark))?;
-    let module = module
-        .with_archive_in(settings.archive.storage.dir.clone())
-        .with_archive_credentials(start.credentials.to_archives.clone())
-        .with_halt(start.halt)
-        .departing(links.departure)
-        .with_embedding(links.embedding)
-        .with_repair(
-            links
-                .repair
-                .filter(|_| settings.cluster.context.rules.is_strict_or_mixed()),
-            links.single_read,
-        )
-        .with_stage_histograms(settings.tuning.stage_histograms)
-        .with_validator(settings.app_version_validator)
-        .with_access_control(access_control);
+    let mut archive = ArchiveLogin::new(archive);
+    archive.set_credentials(start.credentials.to_archives.clone());
+    let setup = ModuleSetup {
+        repair: links.repair.filter(|_| context.rules.is_strict_or_mixed()),
+        aeron,
+        context,
+        files,
+        archive,
+        archive_dir: settings.archive.storage.dir.clone(),
+        access_control,
+        validator: settings.app_version_validator,
+        single_read: links.single_read,
+    };
+    let (departure, embedding) = (links.departure, links.embedding);
+    let samples_stages = settings.tuning.stage_histograms;
+    let module = ConsensusModule::new(
+        setup,
+        mark,
+        start.halt,
+        departure,
+        embedding,
+        samples_stages,
+    )?;
     let agents: Agents = vec![
         ("consensus-client", Box::new(conductor)),
         (MODULE_ROLE, Box::new(module)),

@@ -46,15 +46,14 @@ impl Departure {
 }
 
 /// Runs a member's duty cycles, and takes it out of its cluster once its departure is requested.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct DepartureRunner {
     departure: Departure,
     step: Step,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    #[default]
     Staying,
     /// A snapshot has paused the log, and a transfer cannot begin until the log resumes.
     Waiting {

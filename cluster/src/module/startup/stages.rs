@@ -5,6 +5,7 @@ use std::{collections::VecDeque, mem, path::PathBuf, task::Poll};
 
 use taranis_archive::{
     client::{ArchiveContext, Connect},
+    conductor::inspector::RepairLink,
     error::ErrorCode,
 };
 use taranis_runtime::{
@@ -78,23 +79,41 @@ const IPC: &str = "aeron:ipc";
 /// cluster id.
 const RESPONSE_STREAM: i32 = 120;
 
+/// What a consensus module starts with.
+pub(crate) struct ModuleSetup {
+    pub(crate) aeron: Aeron,
+    pub(crate) context: ModuleContext,
+    pub(crate) files: ModuleFiles,
+    /// The module reaches its archive over IPC. An empty control channel means Aeron's default, and
+    /// the response stream is always the one for this cluster's consensus module (08 §3.1).
+    pub(crate) archive: ArchiveLogin,
+    /// The archive's directory, used only in error messages.
+    pub(crate) archive_dir: PathBuf,
+    /// The authentication and authorisation of client sessions.
+    pub(crate) access_control: AccessControl,
+    /// The rule by which the application version of a log, a snapshot or a leader is accepted.
+    pub(crate) validator: Validator,
+    /// The link to an archive in this process whose damage the module repairs. Only its checksums
+    /// allow a single read of the snapshot, because they keep damaged bytes from the services.
+    pub(crate) repair: Option<RepairLink>,
+    pub(crate) single_read: SingleRead,
+}
+
 /// A consensus module that is starting.
 pub(crate) struct Starting {
     aeron: Aeron,
     context: ModuleContext,
-    pub(crate) archive: ArchiveLogin,
+    archive: ArchiveLogin,
     members: Members,
     files: Option<ModuleFiles>,
     stage: Stage,
     /// The errors that have not been logged yet.
     faults: VecDeque<String>,
-    /// The archive's directory, used only in error messages.
-    pub(crate) archive_dir: PathBuf,
-    /// The authentication and authorisation of client sessions.
-    pub(crate) access_control: AccessControl,
-    pub(crate) validator: Validator,
-    pub(crate) repair: RepairStart,
-    pub(crate) single_read: SingleRead,
+    archive_dir: PathBuf,
+    access_control: AccessControl,
+    validator: Validator,
+    repair: RepairStart,
+    single_read: SingleRead,
 }
 
 enum Stage {
@@ -147,26 +166,21 @@ enum Step {
 }
 
 impl Starting {
-    pub(crate) fn new(
-        aeron: Aeron,
-        (context, archive): (ModuleContext, ArchiveContext),
-        members: Members,
-        files: ModuleFiles,
-    ) -> Self {
-        Self {
-            aeron,
-            context,
-            archive: ArchiveLogin::new(archive),
-            members,
-            files: Some(files),
+    pub(crate) fn new(setup: ModuleSetup) -> Result<Self, ModuleError> {
+        Ok(Self {
+            members: setup.context.check()?,
+            aeron: setup.aeron,
+            context: setup.context,
+            archive: setup.archive,
+            files: Some(setup.files),
             stage: Stage::New,
             faults: VecDeque::new(),
-            archive_dir: PathBuf::from("its own directory"),
-            access_control: AccessControl::default(),
-            validator: Validator::default(),
-            repair: RepairStart::default(),
-            single_read: SingleRead::default(),
-        }
+            archive_dir: setup.archive_dir,
+            access_control: setup.access_control,
+            validator: setup.validator,
+            repair: RepairStart::new(setup.repair),
+            single_read: setup.single_read,
+        })
     }
 
     /// Advances the startup, and returns the member once startup is complete.
