@@ -59,7 +59,7 @@ mod reads;
 mod repair;
 pub mod service_messages;
 mod services;
-pub mod sessions;
+mod sessions;
 mod snapshot;
 mod startup;
 mod tasks;

@@ -86,7 +86,7 @@ impl Answers {
                 Progress::Awaited | Progress::NotConnected => {}
                 Progress::Absent => return false,
             }
-            let timeout_ns = messenger.settings().session_timeout_ns;
+            let timeout_ns = messenger.settings().session_timeout.0;
             !is_over(answer.since_ns, now_ns, timeout_ns)
         });
         before - self.len()

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     consensus::{
-        codecs::{CloseReason, ClusterTimeUnit, ingress::ChallengeResponse, query::AnswerCode},
+        codecs::{CloseReason, ingress::ChallengeResponse, query::AnswerCode},
         identity::Identity,
     },
     storage::recording_log::layout::Entry,
@@ -106,11 +106,6 @@ impl Sessions {
         self.open.has_opened_before(position)
     }
 
-    /// Sets the unit of [`Time::timestamp`].
-    pub(in crate::module) const fn set_time_unit(&mut self, time_unit: ClusterTimeUnit) {
-        self.authentication.set_time_unit(time_unit);
-    }
-
     /// Enables resume tokens, and secret session ids if clients are authenticated.
     pub(in crate::module) fn use_secret_ids(&mut self, entropy: Entropy, seeded: &mut Rng) {
         self.ids.use_key(entropy.key(seeded));
@@ -165,11 +160,6 @@ impl Sessions {
 
     pub(in crate::module) const fn known_backups_mut(&mut self) -> &mut KnownBackups {
         self.nodes.known_mut()
-    }
-
-    /// Enables snapshot notifications from standby nodes.
-    pub(in crate::module) fn accept_standby_snapshots(&mut self) {
-        self.nodes.accept_standby_snapshots();
     }
 
     /// Returns whether an announced standby snapshot has yet to be taken.

@@ -1,9 +1,10 @@
 //! What every part of the session table needs to send an event to a client or to report an error.
 
+use taranis_archive::client::ArchiveContext;
 use taranis_runtime::sbe::Message;
 use taranis_transport::{
     client::{Aeron, ImageInfo, origin_of},
-    uri::{ChannelUri, UriError},
+    uri::{ChannelUri, UriError, response_channel},
 };
 
 use super::{
@@ -12,7 +13,6 @@ use super::{
     log_publisher::NotAppended,
     pending::member_streams::MemberStreams,
     queries,
-    settings::SessionSettings,
 };
 use crate::{
     client::PROTOCOL_VERSION,
@@ -22,6 +22,7 @@ use crate::{
         members::Members,
         types::{VERSION_PARAMETER, declared_version},
     },
+    module::ModuleContext,
 };
 
 /// The maximum number of errors queued for reporting. Further errors are dropped.
@@ -30,7 +31,9 @@ const FAULTS_MAX: usize = 64;
 /// This member as its clients see it, and the errors that it has yet to report.
 #[derive(Debug)]
 pub(crate) struct Messenger {
-    settings: SessionSettings,
+    settings: ModuleContext,
+    /// The ingress endpoints of all members, as a comma-separated list of `id=host:port` (08 §3.5).
+    ingress_endpoints: String,
     pub(super) member_streams: MemberStreams,
     aeron: Aeron,
     leadership_term_id: i64,
@@ -42,10 +45,16 @@ pub(crate) struct Messenger {
 }
 
 impl Messenger {
-    pub(super) fn new(settings: SessionSettings, aeron: Aeron) -> Self {
+    pub(super) fn new(
+        context: &ModuleContext,
+        archive: &ArchiveContext,
+        members: &Members,
+        aeron: Aeron,
+    ) -> Self {
         Self {
-            settings,
-            member_streams: MemberStreams::default(),
+            settings: context.clone(),
+            ingress_endpoints: members.ingress_endpoints(),
+            member_streams: MemberStreams::new(context, archive, members),
             aeron,
             leadership_term_id: -1,
             leader_member_id: None,
@@ -54,12 +63,16 @@ impl Messenger {
         }
     }
 
-    pub(super) const fn settings(&self) -> &SessionSettings {
+    pub(super) const fn settings(&self) -> &ModuleContext {
         &self.settings
     }
 
+    pub(super) fn ingress_endpoints(&self) -> &str {
+        &self.ingress_endpoints
+    }
+
     pub(super) fn set_members(&mut self, members: &Members) {
-        self.settings.ingress_endpoints = members.ingress_endpoints();
+        self.ingress_endpoints = members.ingress_endpoints();
         self.member_streams.set_members(members);
     }
 
@@ -71,7 +84,7 @@ impl Messenger {
     ) -> Result<String, UriError> {
         let (source, stream_id) = (image.source_identity(), request.response_stream_id);
         let admits_ipc = self.member_streams.admits_ipc(source, stream_id);
-        let refined = self.settings.refine(request.response_channel, admits_ipc)?;
+        let refined = refine(&self.settings, request.response_channel, admits_ipc)?;
         self.member_streams.check(&refined, stream_id)?;
         let channel = queries::keep_alias(request.response_channel, refined)?;
         let Some(version) = declared_version(request.response_channel) else {
@@ -142,7 +155,7 @@ impl Messenger {
                 leader_member_id: self.leader_member_id.unwrap_or(self.settings.member_id),
                 code,
                 version: PROTOCOL_VERSION,
-                leader_heartbeat_timeout_ns: Some(self.settings.leader_heartbeat_timeout_ns),
+                leader_heartbeat_timeout_ns: Some(self.settings.leader_heartbeat_timeout.0),
                 detail,
             },
         )
@@ -168,5 +181,54 @@ impl Messenger {
 
     pub(super) fn take_faults(&mut self) -> impl Iterator<Item = SessionFault> + '_ {
         self.faults.drain(..)
+    }
+}
+
+/// Returns the response channel to use, after applying `egress_channel` to the one that a
+/// client sent (08 §3.3). The client may name an IPC channel only if `admits_ipc`.
+pub(super) fn refine(
+    settings: &ModuleContext,
+    received: &str,
+    admits_ipc: bool,
+) -> Result<String, UriError> {
+    let named = ChannelUri::parse(received)?;
+    let has_template = !settings.egress_channel.is_empty();
+    if named.is_ipc() && admits_ipc && (settings.ingress_ipc_allowed || !has_template) {
+        return Ok(received.to_owned());
+    }
+    if named.is_ipc() && has_template {
+        return Ok(settings.egress_channel.clone());
+    }
+    let mut channel = response_channel(&named)?;
+    if has_template {
+        for (key, value) in ChannelUri::parse(&settings.egress_channel)?.params() {
+            channel.put(key, value)?;
+        }
+    }
+    Ok(channel.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The parameters of `egress_channel` override those of a client's response channel. An IPC
+    /// response channel is replaced by `egress_channel` unless IPC is allowed (08 §3.3).
+    #[test]
+    fn the_egress_channel_overrides_a_response_channel_and_replaces_forbidden_ipc() {
+        let mut settings = ModuleContext::default();
+        let (udp, ipc) = ("aeron:udp?endpoint=host:1|mtu=1408", "aeron:ipc");
+        assert_eq!(refine(&settings, udp, false).unwrap(), udp);
+        assert!(refine(&settings, ipc, false).is_err());
+        settings.egress_channel = "aeron:udp?mtu=8k".to_owned();
+        assert_eq!(
+            refine(&settings, udp, false).unwrap(),
+            "aeron:udp?endpoint=host:1|mtu=8k"
+        );
+        assert_eq!(refine(&settings, ipc, true).unwrap(), "aeron:udp?mtu=8k");
+        settings.ingress_ipc_allowed = true;
+        assert_eq!(refine(&settings, ipc, true).unwrap(), ipc);
+        assert_eq!(refine(&settings, ipc, false).unwrap(), "aeron:udp?mtu=8k");
+        assert!(refine(&settings, "nonsense", false).is_err());
     }
 }

@@ -41,7 +41,6 @@ mod queries;
 mod requests;
 mod resumption;
 mod session;
-mod settings;
 mod table;
 mod transfer;
 
@@ -57,6 +56,4 @@ pub(crate) use log_publisher::{LogPublisher, NotAppended, TermBeginning};
 pub(crate) use pending::ids::Entropy;
 pub(crate) use queries::Batch;
 pub(crate) use session::SessionState;
-pub(crate) use settings::SessionSettings;
-pub use table::Sessions;
-pub(crate) use table::{SessionRole, Time};
+pub(crate) use table::{SessionRole, Sessions, Time};

@@ -241,7 +241,7 @@ impl Sessions {
     #[inline]
     fn note_hold(&mut self, action: Action, id: i64, time: Time) -> Action {
         if action == Action::Abort {
-            let timeout_ns = self.messenger.settings().session_timeout_ns;
+            let timeout_ns = self.messenger.settings().session_timeout.0;
             (self.upkeep).on_held(id, &mut self.open, time.mono_ns, timeout_ns);
         }
         action
@@ -410,7 +410,7 @@ impl Sessions {
         let refusal = if is_leader {
             self.refusal(request.version, cluster)
         } else {
-            let endpoints = self.messenger.settings().ingress_endpoints.clone();
+            let endpoints = self.messenger.ingress_endpoints().to_owned();
             Some((EventCode::Redirect, endpoints))
         };
         let ingress_image = image.correlation_id();
@@ -489,7 +489,7 @@ impl Sessions {
             return Some((EventCode::Error, detail));
         }
         let sessions = self.connecting.len() + self.open.len();
-        let is_full = sessions >= self.messenger.settings().max_concurrent_sessions;
+        let is_full = sessions >= self.messenger.settings().max_sessions;
         is_full.then(|| (EventCode::Error, "concurrent session limit".to_owned()))
     }
 }

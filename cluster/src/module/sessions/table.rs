@@ -1,6 +1,7 @@
 //! The session table, which applies the session events in the log and carries the sessions through
 //! elections (09 §6.5, §12, §13.7).
 
+use taranis_archive::client::ArchiveContext;
 use taranis_transport::{client::Aeron, security::AccessControl};
 
 use super::{
@@ -13,12 +14,9 @@ use super::{
     messenger::Messenger,
     open::{OpenSessions, check::Upkeep},
     packer::Packer,
-    pending::{
-        ConnectRequests, admission::Authentication, ids::SessionIds, member_streams::MemberStreams,
-    },
+    pending::{ConnectRequests, admission::Authentication, ids::SessionIds},
     queries::Intake,
     session::{ClusterSession, IngressPosition, SessionState},
-    settings::SessionSettings,
     transfer::Handover,
 };
 use crate::{
@@ -74,7 +72,7 @@ pub(crate) enum SessionRole<'a> {
 /// client message does not allocate. The leader never scans all sessions: it keeps them ordered by
 /// timeout, and visits each once per session timeout.
 #[derive(Debug)]
-pub struct Sessions {
+pub(crate) struct Sessions {
     pub(super) messenger: Messenger,
     pub(super) open: OpenSessions,
     pub(super) upkeep: Upkeep,
@@ -91,19 +89,25 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Creates an empty table. Session ids start at 1.
-    pub(crate) fn new(settings: SessionSettings, aeron: Aeron) -> Self {
+    /// Creates an empty table. Session ids start at 1. No client may direct its responses to the
+    /// streams of `members` and their archives.
+    pub(crate) fn new(
+        context: &ModuleContext,
+        archive: &ArchiveContext,
+        members: &Members,
+        aeron: Aeron,
+    ) -> Self {
         Self {
-            messenger: Messenger::new(settings, aeron),
+            messenger: Messenger::new(context, archive, members, aeron),
             open: OpenSessions::default(),
             upkeep: Upkeep::default(),
             connecting: ConnectRequests::default(),
-            authentication: Authentication::new(),
+            authentication: Authentication::new(context.time_unit),
             ids: SessionIds::new(),
             answers: Answers::default(),
             admin: AdminRequests::default(),
             queries: Intake::default(),
-            nodes: NodeRequests::new(),
+            nodes: NodeRequests::new(context.accept_standby_snapshots),
             handover: Handover::default(),
             callers: Callers::default(),
             packer: Packer::default(),
@@ -152,16 +156,6 @@ impl Sessions {
     /// counter with type id 213.
     pub(crate) fn timed_out_clients(&self) -> i64 {
         self.upkeep.timed_out()
-    }
-
-    /// Keeps clients from directing their responses to the members' streams.
-    pub(in crate::module) fn protect_streams(
-        &mut self,
-        context: &ModuleContext,
-        archive: &taranis_archive::client::ArchiveContext,
-        members: &Members,
-    ) {
-        self.messenger.member_streams = MemberStreams::new(context, archive, members);
     }
 
     /// Replaces the members whose streams are protected, and whose endpoints later redirects and
@@ -304,7 +298,7 @@ impl Sessions {
     /// Makes this member the leader. It connects to the clients of all open sessions and notifies
     /// them. Clients that are gone time out, even after a restart of the whole cluster.
     pub(crate) fn lead(&mut self, leadership_term_id: i64, time: Time) {
-        let &SessionSettings {
+        let &ModuleContext {
             member_id,
             cluster_id,
             ..

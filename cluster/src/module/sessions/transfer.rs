@@ -98,7 +98,7 @@ impl Handover {
     /// Retries unsent final messages until the leader heartbeat timeout, when clients stop waiting.
     /// Returns how many are no longer pending.
     pub(super) fn retry_notices(&mut self, messenger: &Messenger, now_ns: i64) -> usize {
-        let timeout_ns = messenger.settings().leader_heartbeat_timeout_ns;
+        let timeout_ns = messenger.settings().leader_heartbeat_timeout.0;
         let before = self.notices.len();
         self.notices.retain_mut(|notice| {
             let (egress, word) = (&mut notice.egress, &notice.word);

@@ -63,7 +63,7 @@ use crate::{
         services::{
             self, Services, history::Comparisons, replays::Replays, requests::ServiceRequests,
         },
-        sessions::{SessionSettings, Sessions},
+        sessions::Sessions,
         snapshot::{self, LoadedSnapshot, SnapshotLoader},
         timers::cluster_clock::ClusterClock,
     },
@@ -533,14 +533,9 @@ impl Starting {
                 .and_then(|log| self.repair.on_log(log, files.may_have_lost_data())),
             seed_term: files.log.seed_term(),
         };
-        let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
-        sessions.protect_streams(&self.context, self.archive.context(), &self.members);
-        sessions.set_time_unit(self.context.time_unit);
+        let (archive, aeron) = (self.archive.context(), self.aeron.clone());
+        let mut sessions = Sessions::new(&self.context, archive, &self.members, aeron);
         sessions.guard(mem::take(&mut self.access_control));
-        sessions.callers_mut().configure(&self.context);
-        if self.context.accept_standby_snapshots {
-            sessions.accept_standby_snapshots();
-        }
         let log = self.log_at(recovering.restored.as_ref());
         if let Some(LoadedSnapshot { set, pieces }) = recovering.restored {
             snapshot::load(&pieces, set.at, &mut sessions, &mut recovering.requests)?;
@@ -629,21 +624,6 @@ impl Starting {
         let mut convention = self.context.convention(self.validator);
         convention.format = snapshot.map_or(convention.format, LoadedSnapshot::format);
         Log::new(&self.context, convention, snapshot.map(|it| it.set.at))
-    }
-
-    fn session_settings(&self) -> SessionSettings {
-        let context = &self.context;
-        SessionSettings {
-            cluster_id: context.cluster_id,
-            member_id: context.member_id,
-            ingress_endpoints: self.members.ingress_endpoints(),
-            egress_channel: context.egress_channel.clone(),
-            ingress_ipc_allowed: context.ingress_ipc_allowed,
-            max_concurrent_sessions: context.max_sessions,
-            session_timeout_ns: context.session_timeout.0,
-            leader_heartbeat_timeout_ns: context.leader_heartbeat_timeout.0,
-            ingress_fragment_limit: context.ingress_fragment_limit,
-        }
     }
 
     fn live_join_window(&self) -> Result<i64, ModuleError> {

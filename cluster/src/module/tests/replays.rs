@@ -8,7 +8,7 @@ use crate::{
     consensus::{codecs::SessionMessageHeader, protocol::Outcome, quorum::Committed},
     module::{
         channels,
-        sessions::{SessionSettings, Sessions},
+        sessions::Sessions,
         tasks::{Prepare, Replay, Task, TruncateLog},
     },
     test_driver::CYCLES_MAX,
@@ -101,7 +101,8 @@ fn give_up(world: &mut World, task: &mut Task) {
 
 /// Reads the log as a member's duty cycle does.
 fn read_log(world: &mut World) {
-    let mut sessions = Sessions::new(SessionSettings::default(), world.aeron.clone());
+    let (archive, members) = (world.login.context(), world.members.all());
+    let mut sessions = Sessions::new(&world.context, archive, members, world.aeron.clone());
     world
         .log
         .read(END, &mut sessions, &mut world.requests)

@@ -35,8 +35,8 @@ const MANY: usize = 200;
 pub(super) struct World {
     pub(super) context: ModuleContext,
     own: Member,
-    members: MemberList,
-    login: ArchiveLogin,
+    pub(super) members: MemberList,
+    pub(super) login: ArchiveLogin,
     pub(super) link: ArchiveLink,
     pub(super) services: Services,
     pub(super) requests: ServiceRequests,

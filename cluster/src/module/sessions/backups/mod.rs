@@ -7,7 +7,7 @@ pub(super) mod node_request;
 use super::{
     egress::{Egress, Progress, Response},
     fault::SessionFault,
-    messenger::Messenger,
+    messenger::{Messenger, refine},
     pending::{
         ConnectRequest,
         admission::{AuthState, Authentication},
@@ -60,11 +60,11 @@ pub(crate) struct NodeRequests {
 }
 
 impl NodeRequests {
-    pub(super) const fn new() -> Self {
+    pub(super) fn new(accepts_standby_snapshots: bool) -> Self {
         Self {
             backups: Vec::new(),
             last_backup_id: -1,
-            notifications: None,
+            notifications: accepts_standby_snapshots.then(Vec::new),
             known: KnownBackups::new(),
         }
     }
@@ -89,11 +89,6 @@ impl NodeRequests {
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut ConnectRequest> {
         self.backups.iter_mut().map(|backup| &mut backup.request)
-    }
-
-    /// Enables snapshot notifications from standby nodes.
-    pub(super) fn accept_standby_snapshots(&mut self) {
-        self.notifications = Some(Vec::new());
     }
 
     /// Removes a standby snapshot whose log position has been committed for `delay_ns`, and returns
@@ -123,10 +118,7 @@ impl NodeRequests {
     ) {
         let streams = &messenger.member_streams;
         let admits_ipc = streams.admits_ipc(&question.source, question.response_stream_id);
-        let response = match messenger
-            .settings()
-            .refine(&question.response_channel, admits_ipc)
-        {
+        let response = match refine(messenger.settings(), &question.response_channel, admits_ipc) {
             Ok(channel) => Response {
                 channel: channel.into(),
                 stream_id: question.response_stream_id,
@@ -210,7 +202,7 @@ impl BackupSession {
         answer: &impl Fn(i64, i64) -> Vec<u8>,
     ) -> bool {
         let request = &mut self.request;
-        let timeout_ns = messenger.settings().session_timeout_ns;
+        let timeout_ns = messenger.settings().session_timeout.0;
         if is_over(request.since_ns, time.mono_ns, timeout_ns) {
             return false;
         }

@@ -37,13 +37,6 @@ pub(crate) struct CallerBinding {
     last_entry_end: Option<i64>,
 }
 
-/// What a leader can offer to callers.
-#[derive(Clone, Copy)]
-struct Terms {
-    rules: Rules,
-    supports_packs: bool,
-}
-
 impl Component for CallerBinding {
     type Needs<'a> = CallerBindingNeeds<'a>;
 
@@ -72,18 +65,16 @@ impl Component for CallerBinding {
         let time = needs.log.time(*needs.now);
         let Sessions { callers, open, .. } = &mut *needs.sessions;
         if !callers.table.is_empty() {
+            let (leads, timeout_ns) = (needs.election.leads(), needs.context.caller_timeout.0);
             self.departures
-                .poll(callers, open, needs.election.leads(), time.mono_ns);
+                .poll(callers, open, leads, time.mono_ns, timeout_ns);
         }
         let mut work = 0;
         if self.can_append(needs)
             && let Some(log) = needs.leader_log.publisher_mut()
         {
-            let terms = Terms {
-                rules: needs.context.rules,
-                supports_packs: needs.services.reports().supported().packs,
-            };
-            work += self.append(needs.sessions, log, time, terms);
+            let supports_packs = needs.services.reports().supported().packs;
+            work += self.append(needs.sessions, log, time, supports_packs);
         }
         let services_position = || needs.services.slowest_position(needs.log);
         Ok(work + self.replies.send(&needs.sessions.open, services_position))
@@ -132,12 +123,12 @@ impl CallerBinding {
         sessions: &mut Sessions,
         log: &mut LogPublisher,
         time: Time,
-        terms: Terms,
+        supports_packs: bool,
     ) -> usize {
         let mut work = 0;
         while work < SLICE
             && let Some((session, &bind)) = sessions.callers.binds.first()
-            && self.bind(&bind, sessions, log, time, terms)
+            && self.bind(&bind, sessions, log, time, supports_packs)
         {
             sessions.callers.binds.remove(session);
             work += 1;
@@ -166,7 +157,7 @@ impl CallerBinding {
         sessions: &mut Sessions,
         log: &mut LogPublisher,
         time: Time,
-        terms: Terms,
+        supports_packs: bool,
     ) -> bool {
         let session = sessions.open.get(bind.cluster_session_id);
         let Some(session) = session.filter(|it| it.is_open() && !self.replies.is_answering(bind))
@@ -175,8 +166,9 @@ impl CallerBinding {
         };
         let (callers, ids) = (&sessions.callers, &mut sessions.ids);
         let mut half = || ids.draw_token().unwrap_or_default();
-        let (principal, max) = (session.encoded_principal(), callers.max_callers);
-        let judged = match terms.rules {
+        let settings = sessions.messenger.settings();
+        let (principal, max) = (session.encoded_principal(), settings.max_callers);
+        let judged = match settings.rules {
             Rules::Strict => callers
                 .table
                 .judge(bind, principal, max, || CallerId(half(), half())),
@@ -202,7 +194,7 @@ impl CallerBinding {
         };
         let longest = log.publication().max_message_length();
         let longest = longest.saturating_sub(SessionMessageHeader::LENGTH);
-        let bound = Bound::confirming(&entry, longest, terms.supports_packs);
+        let bound = Bound::confirming(&entry, longest, supports_packs);
         sessions.callers.wants_packing |= entry.keeps_outcomes();
         self.replies.confirm(bound, end, entry.has_wanted());
         true

@@ -25,11 +25,11 @@ impl Departures {
         open: &OpenSessions,
         leads: bool,
         now_ns: i64,
+        timeout_ns: i64,
     ) {
         if self.next_visit_ns > Some(now_ns) || !callers.gone.is_empty() {
             return;
         }
-        let timeout_ns = callers.timeout_ns;
         self.next_visit_ns = Some(now_ns.saturating_add(timeout_ns / VISITS));
         let table = &callers.table;
         let is_closed = |session: i64| open.get(session).is_none();

@@ -25,8 +25,6 @@ use crate::consensus::{
 #[derive(Debug, Default)]
 pub(crate) struct Callers {
     pub(super) table: Table,
-    max_callers: usize,
-    timeout_ns: i64,
     /// The latest `Bind` of each session, oldest first.
     binds: IdMap<Bind>,
     /// The closed sessions whose callers are to be forgotten.
@@ -38,10 +36,6 @@ pub(crate) struct Callers {
 }
 
 impl Callers {
-    pub(in crate::module) fn configure(&mut self, context: &crate::module::ModuleContext) {
-        (self.max_callers, self.timeout_ns) = (context.max_callers, context.caller_timeout.0);
-    }
-
     /// See [`Table::torn_entry`].
     #[inline]
     pub(in crate::module) fn torn_entry(&self) -> TornEntry {

@@ -160,7 +160,7 @@ impl Upkeep {
         log: &mut LogPublisher,
         time: Time,
     ) -> usize {
-        let timeout_ns = messenger.settings().session_timeout_ns;
+        let timeout_ns = messenger.settings().session_timeout.0;
         self.is_behind = self.time_out(open, time.mono_ns, timeout_ns);
         let mut closed = 0;
         for _ in 0..SLICE {
@@ -299,7 +299,7 @@ fn send_next_event(
                 leadership_term_id,
                 cluster_session_id: id,
                 leader_member_id: settings.member_id,
-                ingress_endpoints: &settings.ingress_endpoints,
+                ingress_endpoints: messenger.ingress_endpoints(),
             },
         );
     session.unsent.new_leader = !is_sent;

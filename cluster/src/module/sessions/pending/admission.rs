@@ -45,19 +45,15 @@ pub(crate) struct Authentication {
 
 impl Authentication {
     /// Creates an authentication that accepts every client.
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(time_unit: ClusterTimeUnit) -> Self {
         Self {
             access_control: AccessControl::default(),
-            time_unit: ClusterTimeUnit::Millis,
+            time_unit,
         }
     }
 
     pub(crate) fn set_access_control(&mut self, access_control: AccessControl) {
         self.access_control = access_control;
-    }
-
-    pub(crate) const fn set_time_unit(&mut self, time_unit: ClusterTimeUnit) {
-        self.time_unit = time_unit;
     }
 
     /// Returns whether clients must authenticate.

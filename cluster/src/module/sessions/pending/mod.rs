@@ -165,7 +165,7 @@ impl ConnectRequest {
         time: Time,
         awaits_log: &mut bool,
     ) -> bool {
-        let timeout_ns = parts.messenger.settings().session_timeout_ns;
+        let timeout_ns = parts.messenger.settings().session_timeout.0;
         if is_over(self.since_ns, time.mono_ns, timeout_ns) {
             parts.upkeep.count_timeout();
             return false;

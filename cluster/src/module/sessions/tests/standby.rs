@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     consensus::codecs::backup::{HeartbeatRequest, StandbySnapshot, StandbySnapshotEntry},
-    module::sessions::NodeRequest,
+    module::sessions::{NodeRequest, backups::NodeRequests},
 };
 
 const PART: StandbySnapshotEntry<'static> = StandbySnapshotEntry {
@@ -54,7 +54,7 @@ fn a_standby_snapshot_is_recorded_once_its_position_has_been_committed_for_the_d
         taken(&[PART], b""),
         "Not configured to accept StandbySnapshot",
     );
-    world.sessions.accept_standby_snapshots();
+    world.sessions.nodes = NodeRequests::new(true);
     ask(&mut world, taken(&[PART], b""));
     let noted = [(928, 0), (960, 5), (960, 6), (960, 7), (960, 9)].map(|(committed, seconds)| {
         world
@@ -68,7 +68,7 @@ fn a_standby_snapshot_is_recorded_once_its_position_has_been_committed_for_the_d
 #[test]
 fn an_invalid_standby_snapshot_is_refused() {
     let mut world = World::leader("standby-bad");
-    world.sessions.accept_standby_snapshots();
+    world.sessions.nodes = NodeRequests::new(true);
     for (parts, why) in [
         (&[][..], "of 0 parts"),
         (&[PART; 12], "of 12 parts"),
@@ -102,7 +102,7 @@ impl AuthorisationService for OnlyBackups {
 #[test]
 fn a_standby_node_has_to_be_known_and_allowed() {
     let mut world = World::leader("standby-guarded");
-    world.sessions.accept_standby_snapshots();
+    world.sessions.nodes = NodeRequests::new(true);
     world.sessions.guard(AccessControl {
         authenticator: Some(Box::<TestAuthenticator>::default()),
         authorisation: Some(Box::new(OnlyBackups)),

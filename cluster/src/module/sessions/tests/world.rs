@@ -1,6 +1,7 @@
 //! A test fixture with one member's sessions, a driver and a client conductor, all on the test's
 //! thread. The test controls the sessions' clock.
 
+use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{sbe::Message, testing::FreshDir};
 use taranis_transport::{
     client::{Aeron, ExclusivePublication, ImageHandlers, Pending, Subscription},
@@ -15,15 +16,16 @@ use crate::{
         },
         quorum::Committed,
     },
-    module::sessions::{
-        Ingress, LogPublisher, SessionRole, SessionSettings, Sessions, TermBeginning, Time,
+    module::{
+        ModuleContext,
+        sessions::{Ingress, LogPublisher, SessionRole, Sessions, TermBeginning, Time},
     },
     test_driver::{CYCLES_MAX, TestDriver},
 };
 
 pub(super) const TERM: i64 = 5;
 pub(super) const SECOND: i64 = 1_000_000_000;
-pub(super) const ENDPOINTS: &str = "0=a:1,1=b:2";
+const MEMBERS: &str = "0,a:1,a:2,a:3,a:4,a:5|1,b:2,b:3,b:4,b:5,b:6";
 const LOG: &str = "aeron:ipc?term-length=64k|mtu=1408";
 pub(super) const IPC: &str = "aeron:ipc?term-length=64k";
 
@@ -59,16 +61,16 @@ impl World {
         let ingress = turns.wait(subscribe(&aeron, IPC, 101));
         let egress = turns.wait(subscribe(&aeron, IPC, 102));
         let client = turns.wait(aeron.async_add_exclusive_publication(IPC, 101).unwrap());
-        let settings = SessionSettings {
+        let context = ModuleContext {
             member_id: 1,
-            ingress_endpoints: ENDPOINTS.to_owned(),
             egress_channel: IPC.to_owned(),
             ingress_ipc_allowed: true,
-            max_concurrent_sessions: 2,
-            ..SessionSettings::default()
+            max_sessions: 2,
+            ..ModuleContext::default()
         };
+        let (archive, members) = (ArchiveContext::default(), MEMBERS.parse().unwrap());
         let mut world = Self {
-            sessions: Sessions::new(settings, aeron.clone()),
+            sessions: Sessions::new(&context, &archive, &members, aeron.clone()),
             log: LogPublisher::new(log, TERM),
             ingress: Ingress::new(ingress),
             time: Time {
