@@ -63,7 +63,7 @@ impl RunningMember {
     pub(crate) fn new(mut all: Resources, faults: VecDeque<String>) -> Self {
         all.counters.on_election();
         all.sessions.use_secret_ids(all.files.entropy, &mut all.rng);
-        (all.sessions.known_backups_mut()).load(all.files.backups.found(), all.now);
+        (all.sessions.nodes_mut().known_mut()).load(all.files.backups.found(), all.now);
         let interval_ns = all.election.settings().leader_heartbeat_interval_ns;
         let mut member = Self {
             components: Components::new(&mut all),

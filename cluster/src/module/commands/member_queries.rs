@@ -107,8 +107,8 @@ impl ToolQueriesNeeds<'_> {
                 phase: phase as i32,
             });
         let phases: Vec<_> = phases.collect();
-        let backups =
-            (self.sessions.known_backups()).list(self.election.common().commit(), self.now.mono_ns);
+        let backups = self.sessions.nodes().known();
+        let backups = backups.list(self.election.common().commit(), self.now.mono_ns);
         let known = KnownNodes {
             identity: self
                 .peers

@@ -3,8 +3,6 @@
 //! Earlier releases cannot read a log from its mark on. The leader therefore waits for a client that can use packs,
 //! and for all members of its roster to support them.
 
-use taranis_runtime::clock::Now;
-
 use super::{activation::ActivationNeeds, versions_round::Round};
 use crate::{
     NOTICE,
@@ -42,11 +40,6 @@ impl Component for Packing {
             true => Due::At(self.ask_ns.unwrap_or(needs.now.mono_ns)),
             false => Due::Idle,
         }
-    }
-
-    #[inline]
-    fn has_input(&mut self, _: &mut ActivationNeeds<'_>, _: Now) -> bool {
-        false
     }
 
     fn poll(&mut self, needs: &mut ActivationNeeds<'_>) -> Result<usize, ModuleError> {

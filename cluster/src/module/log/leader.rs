@@ -51,8 +51,8 @@ impl LeaderLog {
     }
 
     pub(crate) fn close(&mut self) {
-        if let Some(mut publisher) = self.publisher.take() {
-            publisher.publication().close();
+        if let Some(publisher) = self.publisher.take() {
+            publisher.close();
         }
         self.opened = None;
         self.followers = Destinations::default();
@@ -76,7 +76,7 @@ impl LeaderLog {
     /// Returns the publisher's publication.
     #[inline]
     pub(crate) fn publication(&self) -> Option<&ExclusivePublication> {
-        self.publisher().map(LogPublisher::publication_ref)
+        self.publisher().map(LogPublisher::publication)
     }
 
     /// Returns the position after the publisher's last entry.
@@ -114,7 +114,7 @@ impl LeaderLog {
         is_there: impl Fn(i32) -> bool,
         faults: &mut Faults,
     ) {
-        let joined = self.publisher.as_ref().map(LogPublisher::publication_ref);
+        let joined = self.publisher.as_ref().map(LogPublisher::publication);
         if let Some(publication) = joined.or_else(|| self.opened.as_ref().map(|it| &it.0)) {
             self.followers.poll(publication, now_ns, is_there, faults);
         }

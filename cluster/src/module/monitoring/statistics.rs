@@ -241,7 +241,7 @@ impl Statistics {
 
     /// Notes how far the backups are behind, and adds their counter when the first one is known.
     pub(crate) fn set_backups(&mut self, all: &Resources) {
-        let behind_ms = all.sessions.known_backups().behind_ms(all.now.mono_ns);
+        let behind_ms = all.sessions.nodes().known().behind_ms(all.now.mono_ns);
         if behind_ms.is_some() && self.backup_behind_ms.is_none() {
             self.counters.extend(add(Quantity::BackupBehind, all));
         }

@@ -59,7 +59,7 @@ impl Component for BackupQueries {
 
     #[inline]
     fn due(&self, needs: &BackupQueriesNeeds<'_>) -> Due {
-        if needs.sessions.has_node_requests() {
+        if needs.sessions.nodes().has_pending() {
             Due::Pending
         } else {
             Due::Idle
@@ -88,7 +88,7 @@ impl Component for BackupQueries {
                 answer.extend(trailer.to_bytes());
                 answer
             });
-        if let Some(text) = needs.sessions.known_backups_mut().take_text(*needs.now) {
+        if let Some(text) = needs.sessions.nodes_mut().known_mut().take_text(*needs.now) {
             needs.backups_file.store(&text);
         }
         Ok(work)

@@ -39,7 +39,7 @@ impl TypeParts {
         timestamp: i64,
     ) -> Result<(), NotAppended> {
         while let Some(part) = self.waiting.front() {
-            log.append_entry(part)?;
+            log.offer(&[part])?;
             self.is_open = true;
             self.waiting.pop_front();
         }

@@ -5,8 +5,7 @@ use taranis_runtime::cycle::Rng;
 
 use super::{
     admin::SnapshotRequest,
-    backups::known::KnownBackups,
-    backups::node_request::NodeRequest,
+    backups::{NodeRequests, node_request::NodeRequest},
     callers::Callers,
     log_publisher::LogPublisher,
     pending::{Admission, ids::Entropy},
@@ -14,12 +13,9 @@ use super::{
     table::{Sessions, Time},
     transfer::Handover,
 };
-use crate::{
-    consensus::{
-        codecs::{CloseReason, ingress::ChallengeResponse, query::AnswerCode},
-        identity::Identity,
-    },
-    storage::recording_log::layout::Entry,
+use crate::consensus::{
+    codecs::{CloseReason, ingress::ChallengeResponse, query::AnswerCode},
+    identity::Identity,
 };
 
 impl Sessions {
@@ -138,11 +134,6 @@ impl Sessions {
             .on_challenge_response(requests, None, response, time);
     }
 
-    /// Returns whether a request of a backup or standby node is being served.
-    pub(in crate::module) const fn has_node_requests(&self) -> bool {
-        self.nodes.has_pending()
-    }
-
     /// Advances each backup and standby request, and returns the work count. `answer` encodes the
     /// backup response for a correlation id and a maximum snapshot position.
     pub(in crate::module) fn answer_backups(
@@ -154,29 +145,13 @@ impl Sessions {
             .poll(&mut self.authentication, &mut self.messenger, time, answer)
     }
 
-    pub(in crate::module) const fn known_backups(&self) -> &KnownBackups {
-        self.nodes.known()
+    /// Returns the requests of backup and standby nodes, and what is known from them.
+    pub(in crate::module) const fn nodes(&self) -> &NodeRequests {
+        &self.nodes
     }
 
-    pub(in crate::module) const fn known_backups_mut(&mut self) -> &mut KnownBackups {
-        self.nodes.known_mut()
-    }
-
-    /// Returns whether an announced standby snapshot has yet to be taken.
-    pub(in crate::module) fn has_standby_snapshots(&self) -> bool {
-        self.nodes.has_standby_snapshots()
-    }
-
-    /// Removes a standby snapshot whose log position has been committed for `delay_ns`, and returns
-    /// its recording log entries.
-    pub(in crate::module) fn next_standby_snapshot(
-        &mut self,
-        committed: i64,
-        now_ns: i64,
-        delay_ns: i64,
-    ) -> Option<Vec<Entry>> {
-        self.nodes
-            .next_standby_snapshot(committed, now_ns, delay_ns)
+    pub(in crate::module) const fn nodes_mut(&mut self) -> &mut NodeRequests {
+        &mut self.nodes
     }
 
     /// See [`Handover::announce`].

@@ -7,10 +7,7 @@ use taranis_transport::client::{ExclusivePublication, Refused};
 use super::ingress::throttle::Allowance;
 use crate::consensus::codecs::{
     CloseReason, ClusterAction, ClusterTimeUnit, SessionMessageHeader,
-    log::{
-        ClusterActionRequest, NewLeadershipTermEvent, SessionCloseEvent, SessionOpenEvent,
-        TimerEvent,
-    },
+    log::{ClusterActionRequest, NewLeadershipTermEvent, SessionCloseEvent, TimerEvent},
 };
 
 /// The maximum number of attempts per append. The first may only rotate the term buffer.
@@ -22,8 +19,7 @@ const ATTEMPTS: usize = 3;
 /// leader is allowed to write. Every other append is refused until then, so that nothing precedes
 /// it in the term (09 §19.4 G).
 ///
-/// An append writes a whole event or nothing, and returns the log position after the event. Only
-/// [`Self::append_session_open`] allocates.
+/// An append writes a whole event or nothing, and returns the log position after the event. None allocates.
 #[derive(Debug)]
 pub(crate) struct LogPublisher {
     publication: ExclusivePublication,
@@ -129,18 +125,13 @@ impl LogPublisher {
         self.publication.position()
     }
 
-    /// Returns the publication's session id, which is the term's `logSessionId`.
-    pub(crate) fn session_id(&self) -> i32 {
-        self.publication.session_id()
-    }
-
-    /// Returns the log publication, for managing its destinations and ending it.
-    pub(crate) fn publication(&mut self) -> &mut ExclusivePublication {
-        &mut self.publication
-    }
-
-    pub(crate) const fn publication_ref(&self) -> &ExclusivePublication {
+    pub(crate) const fn publication(&self) -> &ExclusivePublication {
         &self.publication
+    }
+
+    /// Ends the log stream.
+    pub(crate) fn close(mut self) {
+        self.publication.close();
     }
 
     /// Appends the term's first event.
@@ -164,7 +155,8 @@ impl LogPublisher {
     }
 
     fn append_term_event(&mut self, beginning: &TermBeginning) -> Result<i64, NotAppended> {
-        let (leadership_term_id, log_session_id) = (self.leadership_term_id, self.session_id());
+        let leadership_term_id = self.leadership_term_id;
+        let log_session_id = self.publication.session_id();
         self.claim(|log_position| NewLeadershipTermEvent {
             leadership_term_id,
             log_position,
@@ -196,21 +188,6 @@ impl LogPublisher {
             timestamp,
         };
         self.offer(&[&header.encoded(), payload])
-    }
-
-    /// Appends a session open event, replacing its leadership term id with this publisher's.
-    ///
-    /// # Errors
-    /// As for [`Self::append_message`].
-    pub(crate) fn append_session_open(
-        &mut self,
-        event: &SessionOpenEvent<'_>,
-    ) -> Result<i64, NotAppended> {
-        let event = SessionOpenEvent {
-            leadership_term_id: self.leadership_term_id,
-            ..*event
-        };
-        self.offer(&[&event.to_vec()])
     }
 
     /// Appends a session close event.
@@ -273,11 +250,6 @@ impl LogPublisher {
         })
     }
 
-    /// Appends an encoded entry that Aeron does not define.
-    pub(crate) fn append_entry(&mut self, entry: &[u8]) -> Result<i64, NotAppended> {
-        self.offer(&[entry])
-    }
-
     fn ensure_begun(&self) -> Result<(), NotAppended> {
         if self.has_begun {
             return Ok(());
@@ -286,8 +258,9 @@ impl LogPublisher {
         Err(NotAppended::NotBegun { leadership_term_id })
     }
 
+    /// Appends an encoded entry.
     #[inline]
-    pub(super) fn offer(&mut self, parts: &[&[u8]]) -> Result<i64, NotAppended> {
+    pub(crate) fn offer(&mut self, parts: &[&[u8]]) -> Result<i64, NotAppended> {
         self.ensure_begun()?;
         let mut last = Refused::BackPressured;
         for _ in 0..ATTEMPTS {

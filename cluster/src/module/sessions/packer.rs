@@ -83,7 +83,7 @@ impl Packer {
             self.flush(to).map_err(NotTaken::Dropped)?;
         }
         // A log that has room now accepts the pack, however long that becomes.
-        let has_log = |log: &LogPublisher| log.publication_ref().available_window() > Some(0);
+        let has_log = |log: &LogPublisher| log.publication().available_window() > Some(0);
         if !self.requests.is_empty()
             || may_pack && self.has_room(request, to.log) && has_log(to.log)
         {
@@ -100,7 +100,7 @@ impl Packer {
 
     #[inline]
     fn has_room(&self, request: &[u8], log: &LogPublisher) -> bool {
-        let payload_max = log.publication_ref().max_payload_length();
+        let payload_max = log.publication().max_payload_length();
         self.count() < log.allowance.pack_limit
             && self.requests.has_room(request.len(), payload_max)
     }

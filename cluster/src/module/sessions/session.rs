@@ -123,41 +123,6 @@ impl ClusterSession {
         }
     }
 
-    /// Returns the cluster session id.
-    #[cfg(test)]
-    pub(crate) fn id(&self) -> i64 {
-        self.id
-    }
-
-    /// Returns the correlation id of the request that opened the session.
-    #[cfg(test)]
-    pub(crate) fn correlation_id(&self) -> i64 {
-        self.correlation_id
-    }
-
-    /// Returns the client's authenticated principal. It is empty without authentication, and for a
-    /// session loaded from a snapshot.
-    pub(crate) fn encoded_principal(&self) -> &[u8] {
-        &self.encoded_principal
-    }
-
-    /// Returns the log position after the session's open event.
-    #[cfg(test)]
-    pub(crate) fn opened_log_position(&self) -> i64 {
-        self.opened_log_position
-    }
-
-    /// Returns the cluster time of the session's last event in the log.
-    #[cfg(test)]
-    pub(crate) fn time_of_last_activity(&self) -> i64 {
-        self.time_of_last_activity
-    }
-
-    /// Returns whether the session is open or closing, and why.
-    pub(crate) fn state(&self) -> SessionState {
-        self.state
-    }
-
     /// Returns whether the client may send messages.
     pub(crate) fn is_open(&self) -> bool {
         self.state == SessionState::Open

@@ -119,12 +119,6 @@ impl Sessions {
         self.authentication.set_access_control(access_control);
     }
 
-    /// Returns the open or closing session with this id.
-    #[cfg(test)]
-    pub(crate) fn get(&self, id: i64) -> Option<&ClusterSession> {
-        self.open.get(id)
-    }
-
     /// Returns the number of open and closing sessions.
     pub(crate) fn len(&self) -> usize {
         self.open.len()
@@ -138,12 +132,6 @@ impl Sessions {
     /// Returns the number of connect requests in progress.
     pub(crate) fn pending(&self) -> usize {
         self.connecting.len()
-    }
-
-    /// Returns the next sequential session id.
-    #[cfg(test)]
-    pub(crate) fn next_session_id(&self) -> i64 {
-        self.ids.next()
     }
 
     /// Returns the next session id as of the commit position, which is the value that a snapshot

@@ -87,7 +87,7 @@ impl Component for StandbySnapshots {
     fn due(&self, needs: &StandbySnapshotsNeeds<'_>) -> Due {
         match self.0 {
             Some(_) => Due::Busy,
-            None if needs.sessions.has_standby_snapshots() => Due::Periodic,
+            None if needs.sessions.nodes().has_standby_snapshots() => Due::Periodic,
             None => Due::Idle,
         }
     }
@@ -142,10 +142,8 @@ impl StandbySnapshotsNeeds<'_> {
             .standby_snapshot_notification_processing_delay
             .0;
         let (applied, now_ns) = (self.log.applied(), self.now.mono_ns);
-        while let Some(parts) = self
-            .sessions
-            .next_standby_snapshot(applied, now_ns, delay_ns)
-        {
+        let nodes = self.sessions.nodes_mut();
+        while let Some(parts) = nodes.next_standby_snapshot(applied, now_ns, delay_ns) {
             self.recording_log.write_standby_snapshot(&parts);
             self.counters.on_standby_snapshot();
             noted += 1;

@@ -69,21 +69,21 @@ impl NodeRequests {
         }
     }
 
-    pub(super) const fn known(&self) -> &KnownBackups {
+    pub(crate) const fn known(&self) -> &KnownBackups {
         &self.known
     }
 
-    pub(super) const fn known_mut(&mut self) -> &mut KnownBackups {
+    pub(crate) const fn known_mut(&mut self) -> &mut KnownBackups {
         &mut self.known
     }
 
     /// Returns whether a request is being served.
-    pub(super) const fn has_pending(&self) -> bool {
+    pub(crate) const fn has_pending(&self) -> bool {
         !self.backups.is_empty()
     }
 
     /// Returns whether an announced standby snapshot has yet to be taken.
-    pub(super) fn has_standby_snapshots(&self) -> bool {
+    pub(crate) fn has_standby_snapshots(&self) -> bool {
         self.notifications.as_ref().is_some_and(|it| !it.is_empty())
     }
 
@@ -93,7 +93,7 @@ impl NodeRequests {
 
     /// Removes a standby snapshot whose log position has been committed for `delay_ns`, and returns
     /// its recording log entries.
-    pub(super) fn next_standby_snapshot(
+    pub(crate) fn next_standby_snapshot(
         &mut self,
         committed: i64,
         now_ns: i64,

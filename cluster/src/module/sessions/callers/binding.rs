@@ -167,7 +167,7 @@ impl CallerBinding {
         let (callers, ids) = (&sessions.callers, &mut sessions.ids);
         let mut half = || ids.draw_token().unwrap_or_default();
         let settings = sessions.messenger.settings();
-        let (principal, max) = (session.encoded_principal(), settings.max_callers);
+        let (principal, max) = (&session.encoded_principal, settings.max_callers);
         let judged = match settings.rules {
             Rules::Strict => callers
                 .table
@@ -260,7 +260,7 @@ fn close(id: i64, sessions: &mut Sessions, log: &mut LogPublisher, time: Time) -
     let Some(session) = sessions.open.get_mut(id) else {
         return true;
     };
-    let reason = match session.state() {
+    let reason = match session.state {
         SessionState::Open => CloseReason::ClientAction,
         SessionState::Closing(reason) => reason,
     };

@@ -6,6 +6,8 @@ pub(super) mod member_streams;
 
 use std::{collections::VecDeque, mem};
 
+use taranis_runtime::sbe::Message as _;
+
 use super::{
     answers::{Answer, Answers},
     egress::{Egress, Progress, Response},
@@ -212,7 +214,7 @@ impl ConnectRequest {
             response_channel: &self.response.channel,
             encoded_principal: self.auth_state.principal(),
         };
-        let position = match log.append_session_open(&event) {
+        let position = match log.offer(&[&event.to_vec()]) {
             Ok(position) => position,
             Err(not_appended) => {
                 parts.messenger.report_lasting(not_appended);

@@ -122,7 +122,8 @@ fn an_authenticated_client_gets_a_session_with_its_principal_in_the_log() {
         events[0].1.contains("encoded_principal: [97, 110, 110]"),
         "{events:?}"
     );
-    assert_eq!(world.sessions.get(1).unwrap().encoded_principal(), b"ann");
+    let session = world.sessions.open.get(1).unwrap();
+    assert_eq!(*session.encoded_principal, *b"ann");
 }
 
 #[test]

@@ -40,17 +40,14 @@ fn the_table_follows_the_log() {
     sessions.on_session_close(&close_event(99));
     sessions.on_session_messages(4, 5_000, 1);
     assert_eq!(sessions.len(), 1);
-    let session = sessions.get(4).unwrap();
+    let session = sessions.open.get(4).unwrap();
     assert_eq!(
-        (session.opened_log_position(), session.correlation_id()),
+        (session.opened_log_position, session.correlation_id),
         (512, 74)
     );
-    assert_eq!(session.time_of_last_activity(), 5_000);
+    assert_eq!(session.time_of_last_activity, 5_000);
     assert_eq!(
-        (
-            sessions.next_session_id(),
-            sessions.next_committed_session_id()
-        ),
+        (sessions.ids.next(), sessions.next_committed_session_id()),
         (5, 5)
     );
 }
@@ -66,7 +63,7 @@ fn a_new_leader_sends_ok_and_a_new_leader_event_to_all_open_sessions() {
     let heard = world.until("both events", |world| {
         world.lead();
         world.turn();
-        let unsent = world.sessions.get(1).unwrap().unsent;
+        let unsent = world.sessions.open.get(1).unwrap().unsent;
         (!unsent.open && !unsent.new_leader).then(|| world.heard())
     });
     assert_eq!(heard.len(), 2, "{heard:?}");
@@ -93,7 +90,7 @@ fn after_a_restart_of_the_whole_cluster_only_silent_clients_time_out() {
     world.commit(512);
     world.until("the client knows the term", |world| {
         world.lead();
-        (!world.sessions.get(2).unwrap().unsent.new_leader).then_some(())
+        (!world.sessions.open.get(2).unwrap().unsent.new_leader).then_some(())
     });
     world.pass(9);
     world.keep_alive(TERM, 2);
@@ -101,8 +98,8 @@ fn after_a_restart_of_the_whole_cluster_only_silent_clients_time_out() {
     assert_eq!(world.sessions.len(), 2);
     world.pass(2);
     world.lead();
-    assert!(world.sessions.get(1).is_none());
-    assert!(world.sessions.get(2).unwrap().is_open());
+    assert!(world.sessions.open.get(1).is_none());
+    assert!(world.sessions.open.get(2).unwrap().is_open());
     let events = world.events();
     assert!(events[1].1.contains("close_reason: Timeout"), "{events:?}");
 }
@@ -128,10 +125,10 @@ fn an_election_rolls_back_uncommitted_session_changes() {
     assert_eq!(world.sessions.pending(), 0);
     // No client is redirected until the election is over.
     assert_eq!(world.sessions.leader_member_id(), None);
-    assert!(world.sessions.get(lost).is_none());
-    let session = world.sessions.get(kept).unwrap();
+    assert!(world.sessions.open.get(lost).is_none());
+    let session = world.sessions.open.get(kept).unwrap();
     assert_eq!(
-        session.state(),
+        session.state,
         SessionState::Closing(CloseReason::ServiceAction)
     );
     let heard = world.heard();
@@ -139,7 +136,7 @@ fn an_election_rolls_back_uncommitted_session_changes() {
         .iter()
         .filter(|event| event.contains("detail: \"election\""));
     assert!(ended.count() >= 1, "{heard:?}");
-    assert_eq!(world.sessions.next_session_id(), 4);
+    assert_eq!(world.sessions.ids.next(), 4);
     assert_eq!(world.sessions.next_committed_session_id(), kept + 1);
 }
 
@@ -162,8 +159,8 @@ fn an_election_reopens_the_sessions_that_a_partitioned_leader_had_timed_out() {
     sessions.follow(TERM + 1, 2);
     sessions.on_session_messages(id, world.time.timestamp, 1);
     sessions.lead(TERM + 2, world.time);
-    let session = sessions.get(id).unwrap();
-    assert_eq!(session.state(), SessionState::Open);
+    let session = sessions.open.get(id).unwrap();
+    assert_eq!(session.state, SessionState::Open);
     assert!(session.unsent.new_leader);
 }
 
@@ -225,7 +222,7 @@ fn a_snapshot_gives_the_same_table() {
         .map(|record| format!("{record:?}"))
         .collect();
     assert_eq!(loaded, records);
-    assert_eq!(other.sessions.next_session_id(), 7);
+    assert_eq!(other.sessions.ids.next(), 7);
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn open_another(world: &mut World) -> i64 {
     world.request(2);
     world.until("a second session", |world| {
         world.lead();
-        world.sessions.get(2).map(|session| session.id())
+        world.sessions.open.get(2).map(|session| session.id)
     })
 }
 
@@ -33,7 +33,7 @@ fn open_after(world: &mut World, seconds: i64, ids: [i64; 2]) -> [bool; 2] {
         world.time.mono_ns += SECOND / 10;
         world.lead();
     }
-    ids.map(|id| world.sessions.get(id).is_some_and(|it| it.is_open()))
+    ids.map(|id| world.sessions.open.get(id).is_some_and(|it| it.is_open()))
 }
 
 fn drain_log(world: &mut World) {

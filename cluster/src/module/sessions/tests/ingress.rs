@@ -41,9 +41,9 @@ fn a_session_opens_in_the_log_and_its_client_gets_ok_after_the_commit() {
     ] {
         assert!(open.contains(field), "{field} in {open}");
     }
-    let session = world.sessions.get(1).unwrap();
+    let session = world.sessions.open.get(1).unwrap();
     assert!(session.is_open());
-    assert_eq!(session.opened_log_position(), events[1].0);
+    assert_eq!(session.opened_log_position, events[1].0);
     assert_eq!(world.sessions.next_committed_session_id(), 1);
     // No `OK` is sent before the commit, because another leader might not know the session.
     world.commit(events[1].0 - 1);
@@ -92,10 +92,7 @@ fn another_major_version_and_an_excess_session_are_refused_with_aerons_error_tex
         faults[0],
         "ERROR concurrent session limit, clusterMemberId=1, id=3"
     );
-    assert_eq!(
-        (world.sessions.len(), world.sessions.next_session_id()),
-        (2, 5)
-    );
+    assert_eq!((world.sessions.len(), world.sessions.ids.next()), (2, 5));
 }
 
 /// A redirect carries the endpoints and leader that this member knows, and is delayed while there
@@ -122,7 +119,7 @@ fn a_follower_sends_clients_to_its_leader_once_it_has_one() {
              code: Redirect, version: 768, leader_heartbeat_timeout_ns: Some(10000000000), detail: \"0=a:1,1=b:2\" })"
         ]
     );
-    assert_eq!(world.sessions.next_session_id(), 1);
+    assert_eq!(world.sessions.ids.next(), 1);
     assert_eq!(world.faults(), NOTHING);
 }
 
@@ -186,7 +183,7 @@ fn messages_of_another_term_or_session_are_dropped_and_others_get_cluster_time()
         "{events:?}"
     );
     assert_eq!(
-        world.sessions.get(id).unwrap().time_of_last_activity(),
+        world.sessions.open.get(id).unwrap().time_of_last_activity,
         8_000
     );
 }

@@ -23,8 +23,8 @@ fn a_silent_client_is_closed_and_counted_and_one_that_keeps_alive_is_not() {
     assert_eq!(world.sessions.len(), 2);
     world.pass(1);
     world.lead();
-    assert!(world.sessions.get(silent).is_none());
-    assert!(world.sessions.get(alive).unwrap().is_open());
+    assert!(world.sessions.open.get(silent).is_none());
+    assert!(world.sessions.open.get(alive).unwrap().is_open());
     assert_eq!(world.sessions.timed_out_clients(), 1);
     let events = world.events();
     assert_eq!(events.len(), 1);
@@ -63,7 +63,7 @@ fn a_connect_request_whose_egress_never_connects_expires_after_the_session_timeo
         (world.sessions.pending(), world.sessions.timed_out_clients()),
         (0, 1)
     );
-    assert_eq!(world.sessions.next_session_id(), 2);
+    assert_eq!(world.sessions.ids.next(), 2);
 }
 
 #[test]
@@ -94,9 +94,9 @@ fn a_follower_marks_a_session_that_its_service_closes_and_leaves_the_log_alone()
     world
         .sessions
         .on_service_close(id, SessionRole::Follower, time);
-    let session = world.sessions.get(id).unwrap();
+    let session = world.sessions.open.get(id).unwrap();
     assert_eq!(
-        session.state(),
+        session.state,
         SessionState::Closing(CloseReason::ServiceAction)
     );
     assert!(world.events().is_empty());
@@ -116,9 +116,9 @@ fn a_close_that_the_log_refuses_is_appended_later() {
         cluster_session_id: id,
     });
     world.lead();
-    let session = world.sessions.get(id).unwrap();
+    let session = world.sessions.open.get(id).unwrap();
     assert_eq!(
-        session.state(),
+        session.state,
         SessionState::Closing(CloseReason::ClientAction)
     );
     world.events();

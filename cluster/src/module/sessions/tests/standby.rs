@@ -43,7 +43,10 @@ fn is_refused(world: &mut World, question: NodeRequest, why: &str) {
     ask(world, question);
     let heard = world.until("it is told", |world| world.heard().pop());
     assert!(heard.contains(why), "{heard}");
-    assert_eq!(world.sessions.next_standby_snapshot(i64::MAX, 0, 0), None);
+    assert_eq!(
+        world.sessions.nodes.next_standby_snapshot(i64::MAX, 0, 0),
+        None
+    );
 }
 
 #[test]
@@ -57,10 +60,9 @@ fn a_standby_snapshot_is_recorded_once_its_position_has_been_committed_for_the_d
     world.sessions.nodes = NodeRequests::new(true);
     ask(&mut world, taken(&[PART], b""));
     let noted = [(928, 0), (960, 5), (960, 6), (960, 7), (960, 9)].map(|(committed, seconds)| {
-        world
-            .sessions
-            .next_standby_snapshot(committed, seconds * SECOND, 2 * SECOND)
-            .is_some()
+        let nodes = &mut world.sessions.nodes;
+        let next = nodes.next_standby_snapshot(committed, seconds * SECOND, 2 * SECOND);
+        next.is_some()
     });
     assert_eq!(noted, [false, false, false, true, false]);
 }

@@ -190,8 +190,8 @@ impl World {
         self.request(correlation_id);
         let id = self.until("a session", |world| {
             world.lead();
-            let id = world.sessions.next_session_id() - 1;
-            world.sessions.get(id).map(|session| session.id())
+            let id = world.sessions.ids.next() - 1;
+            world.sessions.open.get(id).map(|session| session.id)
         });
         assert_eq!(self.faults(), [] as [&str; 0]);
         self.events();
