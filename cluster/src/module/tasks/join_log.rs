@@ -1,5 +1,5 @@
-//! The task that joins a follower to its leader's log, so that its archive records the log and its
-//! services read it (09 §13.4).
+//! The task that joins a member to the log of a new term, so that its archive records the log and its
+//! services read it (09 §13.2, §13.4).
 
 use taranis_archive::codecs::SourceLocation;
 use taranis_transport::client::Image;
@@ -10,11 +10,14 @@ use crate::{
     module::{channels, error::ModuleError, log::Reading},
 };
 
-/// A task that joins the image of the leader's log. The image is not read until the archive and the
-/// services have joined too, because they start at the position of its slowest subscriber.
+/// A task that joins the leader's log publication, or a follower's image of it. That image is not read
+/// until the archive and the services have joined too, because they start at the position of its
+/// slowest subscriber.
 #[derive(Debug)]
 pub(crate) struct JoinLog {
+    role: Role,
     position: i64,
+    /// Without this flag, a leader's services connect to the clients of all sessions.
     is_startup: bool,
     image: Option<Image>,
     step: Step,
@@ -22,14 +25,29 @@ pub(crate) struct JoinLog {
 
 #[derive(Debug)]
 enum Step {
+    /// A leader begins this term on its publication.
+    Publication(i64),
+    /// A follower waits for its image.
     Image,
-    Record(Record),
+    /// The recording starts. The services will read this channel.
+    Record(Record, String),
     Services(i64, JoinServices),
 }
 
 impl JoinLog {
-    pub(crate) const fn new(position: i64, is_startup: bool) -> Self {
+    pub(crate) const fn as_leader(leadership_term_id: i64, position: i64) -> Self {
         Self {
+            role: Role::Leader,
+            position,
+            is_startup: false,
+            image: None,
+            step: Step::Publication(leadership_term_id),
+        }
+    }
+
+    pub(crate) const fn as_follower(position: i64, is_startup: bool) -> Self {
+        Self {
+            role: Role::Follower,
             position,
             is_startup,
             image: None,
@@ -38,13 +56,23 @@ impl JoinLog {
     }
 
     pub(super) fn poll(&mut self, needs: &mut TaskNeeds<'_>) -> Polled {
+        let log_channel = &needs.context.log_channel;
         match &mut self.step {
+            Step::Publication(leadership_term_id) => {
+                let Some((session_id, tags)) = needs.leader_log.join(*leadership_term_id) else {
+                    return Ok(Progress::Done(Outcome::Failed));
+                };
+                let channel = channels::leader_recording(log_channel, tags, session_id)?;
+                needs.log.set_session_id(session_id);
+                self.is_startup = needs.leader_log.is_startup();
+                let record = Record::new(needs, channel.to_string(), SourceLocation::Local);
+                self.step = Step::Record(record, channels::leader_services(&channel));
+            }
             Step::Image => {
                 if let Some(image) = needs.log.take_image() {
                     let join = image.info().join_position();
                     if join != self.position {
-                        let live =
-                            channels::live_destination(&needs.context.log_channel, needs.own)?;
+                        let live = channels::live_destination(log_channel, needs.own)?;
                         let is_live = needs.log.receives_on(&live);
                         return on_other_position(is_live, join, self.position, needs.own.id);
                     }
@@ -53,46 +81,45 @@ impl JoinLog {
                     };
                     let channel = subscription.channel().to_owned();
                     self.image = Some(image);
-                    self.step = Step::Record(Record::new(needs, channel, SourceLocation::Remote));
+                    let record = Record::new(needs, channel.clone(), SourceLocation::Remote);
+                    self.step = Step::Record(record, channel);
                 }
             }
-            Step::Record(record) => {
+            Step::Record(record, channel) => {
                 if let Some(id) = record.poll(needs)? {
-                    self.step = Step::Services(id, self.services(needs));
+                    let join = JoinServices {
+                        log_position: self.position,
+                        max_log_position: i64::MAX,
+                        session_id: needs.log.session_id(),
+                        stream_id: needs.context.log_stream_id,
+                        is_startup: self.is_startup,
+                        role: self.role,
+                        channel: std::mem::take(channel),
+                        replay: None,
+                        requested_ns: None,
+                    };
+                    self.step = Step::Services(id, join);
                 }
             }
             Step::Services(recording_id, join) => {
                 if join.poll(needs)? {
+                    if let Some(image) = self.image.take() {
+                        needs.log.replace_reading(Some(Reading {
+                            image,
+                            is_live: true,
+                            end: i64::MAX,
+                            _subscription: None,
+                        }));
+                    }
                     let recording_id = *recording_id;
-                    let reading = self.image.take().map(|image| Reading {
-                        image,
-                        is_live: true,
-                        end: i64::MAX,
-                        _subscription: None,
-                    });
-                    needs.log.replace_reading(reading);
                     return Ok(Progress::Done(Outcome::Joined { recording_id }));
+                }
+                if self.role == Role::Leader && join.has_timed_out(needs) {
+                    return Err(ModuleError::LeadsWithoutServices);
                 }
             }
         }
         Ok(Progress::Pending)
-    }
-
-    fn services(&self, needs: &TaskNeeds<'_>) -> JoinServices {
-        let channel = needs.log.subscription();
-        JoinServices {
-            log_position: self.position,
-            max_log_position: i64::MAX,
-            session_id: needs.log.session_id(),
-            stream_id: needs.context.log_stream_id,
-            is_startup: self.is_startup,
-            role: Role::Follower,
-            channel: channel.map_or_else(String::new, |subscription| {
-                subscription.channel().to_owned()
-            }),
-            replay: None,
-            requested_ns: None,
-        }
     }
 }
 

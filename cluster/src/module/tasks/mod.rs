@@ -5,7 +5,6 @@
 //! polled once per duty cycle.
 
 mod catchups;
-mod join_as_leader;
 mod join_log;
 mod join_services;
 mod local_replay;
@@ -23,7 +22,6 @@ use super::{component::needs, error::ModuleError};
 use crate::consensus::protocol::Outcome;
 
 pub(crate) use catchups::Catchups;
-pub(crate) use join_as_leader::JoinAsLeader;
 pub(crate) use join_log::JoinLog;
 pub(crate) use open_log::OpenLog;
 pub(crate) use prepare::Prepare;
@@ -66,7 +64,6 @@ pub(crate) enum Task {
     Prepare(Prepare),
     Truncate(TruncateLog),
     Open(OpenLog),
-    JoinAsLeader(JoinAsLeader),
     Replay(Replay),
     Replicate(Replicate),
     Subscribe(SubscribeLog),
@@ -81,7 +78,6 @@ impl Task {
             Self::Prepare(task) => task.poll(needs),
             Self::Truncate(task) => task.poll(needs),
             Self::Open(task) => task.poll(needs),
-            Self::JoinAsLeader(task) => task.poll(needs),
             Self::Replay(task) => task.poll(needs),
             Self::Replicate(task) => task.poll(needs),
             Self::Subscribe(task) => task.poll(needs),

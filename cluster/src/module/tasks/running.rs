@@ -1,8 +1,8 @@
 //! The component that starts a task for each of the election's longer effects, and runs them.
 
 use super::{
-    JoinAsLeader, JoinLog, OpenLog, Prepare, Progress, Replay, Replicate, SubscribeLog, Task,
-    TaskNeeds, TruncateLog,
+    JoinLog, OpenLog, Prepare, Progress, Replay, Replicate, SubscribeLog, Task, TaskNeeds,
+    TruncateLog,
 };
 use crate::{
     consensus::{
@@ -97,10 +97,7 @@ fn begin(effect: Effect, needs: &mut TaskNeeds<'_>) -> Option<(Ticket, Task)> {
             position,
         } => {
             needs.counters.set_term(term);
-            (
-                ticket,
-                Task::JoinAsLeader(JoinAsLeader::new(term, position)),
-            )
+            (ticket, Task::JoinLog(JoinLog::as_leader(term, position)))
         }
         // The range counts as committed: either the leader has reported it as such, or this member
         // is about to lead from it.
@@ -130,7 +127,10 @@ fn begin(effect: Effect, needs: &mut TaskNeeds<'_>) -> Option<(Ticket, Task)> {
             ticket,
             position,
             is_startup,
-        } => (ticket, Task::JoinLog(JoinLog::new(position, is_startup))),
+        } => (
+            ticket,
+            Task::JoinLog(JoinLog::as_follower(position, is_startup)),
+        ),
         _ => return None,
     })
 }

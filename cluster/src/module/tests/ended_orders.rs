@@ -8,7 +8,7 @@ use crate::{
     consensus::protocol::Outcome,
     module::{
         channels::Tags,
-        tasks::{JoinAsLeader, Prepare, Replicate, Task},
+        tasks::{JoinLog, Prepare, Replicate, Task},
     },
 };
 
@@ -42,7 +42,7 @@ fn lead(world: &mut World) -> Task {
         entity: 2,
     };
     world.leader_log.open(log, tags, Vec::new());
-    Task::JoinAsLeader(JoinAsLeader::new(7, END))
+    Task::JoinLog(JoinLog::as_leader(7, END))
 }
 
 #[test]
