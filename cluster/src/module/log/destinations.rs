@@ -3,11 +3,11 @@
 //! A destination is added only after a message from its member has arrived, so that resolving the
 //! hostname of an absent member delays nothing. If the driver rejects a destination, it is retried.
 
-use taranis_transport::client::{ExclusivePublication, Pending};
+use taranis_transport::client::{ClientError, ExclusivePublication, Pending};
 
 use crate::{
     client::following_name,
-    module::{error::ModuleError, faults::Faults, peers::retry::Retry},
+    module::{faults::Faults, peers::link::Link},
 };
 
 /// The followers' destinations of one log publication.
@@ -20,19 +20,9 @@ struct Destination {
     channel: String,
     /// Whether the member still follows the live log at this destination.
     is_wanted: bool,
-    state: State,
-}
-
-#[derive(Debug)]
-enum State {
-    /// The destination has yet to be requested from the driver.
-    Missing(Retry),
-    Adding {
-        since_ns: i64,
-        pending: Pending<()>,
-    },
-    Added,
-    Removing(Pending<()>),
+    link: Link<()>,
+    /// The request to remove a destination that is no longer wanted.
+    removal: Option<Pending<()>>,
 }
 
 impl Destinations {
@@ -47,13 +37,14 @@ impl Destinations {
                 |(member, channel): &mut _| (*member, &*channel) == (old.member, &old.channel);
             let is_wanted = old.is_wanted && channels.extract_if(.., is_it).count() > 0;
             old.is_wanted = is_wanted;
-            is_wanted || !matches!(old.state, State::Missing(_))
+            is_wanted || !matches!(old.link, Link::Missing(_))
         });
         let missing = |(member, channel)| Destination {
             member,
             channel,
             is_wanted: true,
-            state: State::Missing(Retry::AT_ONCE),
+            link: Link::new(),
+            removal: None,
         };
         self.0.extend(channels.into_iter().map(missing));
     }
@@ -61,10 +52,10 @@ impl Destinations {
     /// Returns whether a destination is being added or removed, or is missing although its member
     /// is there.
     pub(crate) fn is_connecting(&self, is_there: impl Fn(i32) -> bool) -> bool {
-        self.0.iter().any(|destination| match destination.state {
-            State::Missing(_) => is_there(destination.member),
-            State::Adding { .. } | State::Removing(_) => true,
-            State::Added => !destination.is_wanted,
+        self.0.iter().any(|destination| match destination.link {
+            Link::Missing(_) => is_there(destination.member),
+            Link::Adding { .. } => true,
+            Link::Added(()) => !destination.is_wanted,
         })
     }
 
@@ -84,7 +75,7 @@ impl Destinations {
             faults.check(destination.poll(publication, now_ns, is_there));
         }
         self.0
-            .retain(|it| it.is_wanted || !matches!(it.state, State::Missing(_)));
+            .retain(|it| it.is_wanted || !matches!(it.link, Link::Missing(_)));
     }
 }
 
@@ -94,39 +85,25 @@ impl Destination {
         publication: &ExclusivePublication,
         now_ns: i64,
         is_there: bool,
-    ) -> Result<(), ModuleError> {
-        let (requested_ns, answer) = match &mut self.state {
-            State::Missing(retry) if is_there && retry.is_due(now_ns, is_there) => {
-                let since_ns = now_ns;
-                let submitted = publication.async_add_destination(&self.channel);
-                let adding = submitted.map(|pending| Some(State::Adding { since_ns, pending }));
-                (since_ns, adding)
-            }
-            State::Adding { since_ns, pending } => {
-                let added = pending.poll().map(|added| added.map(|()| State::Added));
-                (*since_ns, added)
-            }
-            State::Added if !self.is_wanted => {
+    ) -> Result<(), ClientError> {
+        let removed = match (&mut self.link, &mut self.removal) {
+            (_, Some(removal)) => removal.poll(),
+            (Link::Added(()), None) if !self.is_wanted => {
                 let submitted = publication.async_remove_destination(&self.channel);
-                (
-                    now_ns,
-                    submitted.map(|pending| Some(State::Removing(pending))),
-                )
+                submitted.map(|pending| {
+                    self.removal = Some(pending);
+                    None
+                })
             }
-            State::Removing(pending) => {
-                let missing = |()| State::Missing(Retry::AT_ONCE);
-                (now_ns, pending.poll().map(|removed| removed.map(missing)))
+            (Link::Missing(_), None) if !is_there => return Ok(()),
+            (link, None) => {
+                let add = || publication.async_add_destination(&self.channel);
+                return link.poll(now_ns, is_there, add);
             }
-            State::Missing(_) | State::Added => return Ok(()),
         };
-        match answer {
-            Ok(Some(state)) => self.state = state,
-            Ok(None) => {}
-            Err(error) => {
-                self.state = State::Missing(Retry::after(requested_ns, now_ns));
-                return Err(error.into());
-            }
+        if !matches!(removed, Ok(None)) {
+            self.link = Link::new();
         }
-        Ok(())
+        removed.map(drop)
     }
 }

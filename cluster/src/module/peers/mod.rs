@@ -6,9 +6,9 @@ mod duplicates;
 mod identity_filter;
 pub(super) mod inbox;
 pub(super) mod introductions;
+pub(super) mod link;
 pub(super) mod messages;
 pub(super) mod origins;
-pub(super) mod retry;
 pub(super) mod states;
 mod tail_probe;
 
@@ -40,8 +40,8 @@ use crate::{
 use duplicates::Senders;
 use identity_filter::IdentityFilter;
 use inbox::Inbox;
+use link::Link;
 use messages::{FromMember, encode, from_member, is_query, roster_event};
-use retry::Retry;
 use tail_probe::TailProbe;
 
 /// The maximum number of fragments read in one poll.
@@ -74,21 +74,10 @@ struct Peer {
     channel: String,
     /// Whether messages to all members go to this node.
     is_member: bool,
-    link: Link,
+    link: Link<ExclusivePublication>,
     tail_probe: TailProbe,
     /// The number of frames sent since the last call of `Peers::take_sent`.
     sent: usize,
-}
-
-#[derive(Debug)]
-enum Link {
-    /// The publication has yet to be added.
-    None(Retry),
-    Adding {
-        since_ns: i64,
-        pending: Pending<ExclusivePublication>,
-    },
-    There(Box<ExclusivePublication>),
 }
 
 /// The consensus streams while the subscription is being added.
@@ -177,9 +166,9 @@ impl Peers {
     pub(super) fn is_connecting(&self, is_there: impl Fn(i32) -> bool) -> bool {
         let lacks = |id| self.unsent.iter().any(|(to, _)| *to == To::Member(id));
         self.peers.iter().any(|peer| match peer.link {
-            Link::None(_) => is_there(peer.id),
+            Link::Missing(_) => is_there(peer.id),
             Link::Adding { .. } => true,
-            Link::There(_) => lacks(peer.id) && is_there(peer.id),
+            Link::Added(_) => lacks(peer.id) && is_there(peer.id),
         })
     }
 
@@ -217,8 +206,8 @@ impl Peers {
         notices: &mut Notices,
     ) {
         for peer in &mut self.peers {
-            let is_urgent = is_urgent(peer.id);
-            if let Err(error) = peer.connect((aeron, self.stream_id), now_ns, is_urgent) {
+            let add = || aeron.async_add_exclusive_publication(&peer.channel, self.stream_id);
+            if let Err(error) = peer.link.poll(now_ns, is_urgent(peer.id), add) {
                 faults.report(error);
                 notices.on_retry(now_ns, &format!("its stream to member {}", peer.id));
             }
@@ -244,7 +233,7 @@ impl Peers {
     pub(super) fn probe_tails(&mut self, now_ns: i64) {
         for peer in &mut self.peers {
             if peer.tail_probe.poll(now_ns)
-                && let Link::There(publication) = &mut peer.link
+                && let Link::Added(publication) = &mut peer.link
             {
                 // If the padding is rejected, the driver's heartbeat reveals the loss instead.
                 peer.sent += usize::from(publication.append_padding(0).is_ok());
@@ -260,26 +249,22 @@ impl Peers {
     /// Whether the member's driver has recently confirmed that its consensus module listens.
     pub(crate) fn is_connected(&self, member: i32) -> bool {
         self.peers.iter().any(|peer| {
-            peer.id == member && matches!(&peer.link, Link::There(it) if it.is_connected())
+            peer.id == member && matches!(&peer.link, Link::Added(it) if it.is_connected())
         })
     }
 
     /// Returns the least term length of the streams to the other nodes, or 0 if there is none.
     pub(crate) fn term_length(&self) -> i64 {
-        let lengths = self.peers.iter().filter_map(|peer| match &peer.link {
-            Link::There(publication) => Some(publication.shape().term_length()),
-            Link::None(_) | Link::Adding { .. } => None,
-        });
+        let publications = self.peers.iter().filter_map(|peer| peer.link.get());
+        let lengths = publications.map(|it| it.shape().term_length());
         lengths.min().map_or(0, i64::from)
     }
 
     /// Returns a number that changes whenever a member's machine refuses a datagram.
     #[inline]
     pub(super) fn refusals(&self, member: i32) -> Option<i32> {
-        match &self.peers.iter().find(|peer| peer.id == member)?.link {
-            Link::There(publication) => Some(refusals(publication)),
-            Link::None(_) | Link::Adding { .. } => None,
-        }
+        let peer = self.peers.iter().find(|peer| peer.id == member)?;
+        peer.link.get().map(|it| refusals(it))
     }
 
     /// Receives messages from other members, and queues each for the election or in `inbox`.
@@ -454,7 +439,7 @@ fn offer_to(peers: &mut [Peer], to: To, bytes: &[u8]) -> Result<bool, ModuleErro
 impl Peer {
     /// Returns whether the publication to this node has the given session id.
     fn sends_with(&self, session_id: i32) -> bool {
-        matches!(&self.link, Link::There(it) if it.session_id() == session_id)
+        matches!(&self.link, Link::Added(it) if it.session_id() == session_id)
     }
 
     fn new(id: i32, channel: String) -> Self {
@@ -462,7 +447,7 @@ impl Peer {
             id,
             channel,
             is_member: true,
-            link: Link::None(Retry::AT_ONCE),
+            link: Link::new(),
             tail_probe: TailProbe::default(),
             sent: 0,
         }
@@ -472,36 +457,8 @@ impl Peer {
         to == To::Member(self.id) || to == To::All && self.is_member
     }
 
-    fn connect(
-        &mut self,
-        (aeron, stream_id): (&Aeron, i32),
-        now_ns: i64,
-        is_urgent: bool,
-    ) -> Result<(), ModuleError> {
-        match &mut self.link {
-            Link::None(retry) if retry.is_due(now_ns, is_urgent) => {
-                *retry = Retry::after(now_ns, now_ns);
-                let pending = aeron.async_add_exclusive_publication(&self.channel, stream_id)?;
-                self.link = Link::Adding {
-                    since_ns: now_ns,
-                    pending,
-                };
-            }
-            Link::Adding { since_ns, pending } => match pending.poll() {
-                Ok(Some(publication)) => self.link = Link::There(Box::new(publication)),
-                Ok(None) => {}
-                Err(error) => {
-                    self.link = Link::None(Retry::after(*since_ns, now_ns));
-                    return Err(error.into());
-                }
-            },
-            Link::None(_) | Link::There(_) => {}
-        }
-        Ok(())
-    }
-
     fn offer(&mut self, bytes: &[u8]) -> Result<bool, ModuleError> {
-        let Link::There(publication) = &mut self.link else {
+        let Link::Added(publication) = &mut self.link else {
             return Ok(false);
         };
         for _ in 0..OFFERS {
