@@ -615,14 +615,6 @@ pub enum ModuleError {
         /// The expected value.
         expected: i64,
     },
-    /// The log contains an unsupported event.
-    #[error("{what} at log position {log_position} is not supported yet")]
-    NotSupported {
-        /// A description of the event.
-        what: &'static str,
-        /// The log position after the event.
-        log_position: i64,
-    },
     /// The archive stopped recording the log. The member cannot count towards a quorum or lead.
     #[error("the archive has stopped recording the log, although the log has not ended")]
     RecordingStopped,
