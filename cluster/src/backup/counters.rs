@@ -52,27 +52,24 @@ enum CounterKind {
     Diverged,
 }
 
-/// The type id, label and initial value of each counter, in the order of [`CounterKind`].
+/// The type id and label of each counter, in the order of [`CounterKind`].
 const LABELS: [Row; 7] = [
-    (type_id::BACKUP_STATE, "ClusterBackup State", 0),
+    (type_id::BACKUP_STATE, "ClusterBackup State"),
     (
         type_id::BACKUP_LIVE_LOG_POSITION,
         "ClusterBackup live log position",
-        0,
     ),
     (
         type_id::BACKUP_QUERY_DEADLINE,
         "ClusterBackup next query deadline in ms",
-        0,
     ),
-    (type_id::BACKUP_ERRORS, "ClusterBackup Errors", 0),
+    (type_id::BACKUP_ERRORS, "ClusterBackup Errors"),
     (
         type_id::BACKUP_SNAPSHOT_RETRIEVE_COUNT,
         "ClusterBackup snapshots retrieved",
-        0,
     ),
-    (BACKUP_LAG, "ClusterBackup lag in bytes", 0),
-    (BACKUP_DIVERGED, "ClusterBackup has another history", 0),
+    (BACKUP_LAG, "ClusterBackup lag in bytes"),
+    (BACKUP_DIVERGED, "ClusterBackup has another history"),
 ];
 
 /// The backup's counters, while the requests to add them to the driver are pending.
@@ -84,7 +81,7 @@ pub(super) struct Counters(Vec<Counter>);
 
 impl Connecting {
     pub(super) fn new(aeron: &Aeron, cluster_id: i32) -> Result<Self, ClientError> {
-        let add = |(type_id, name, _): Row| {
+        let add = |(type_id, name): Row| {
             let has_version = type_id == type_id::BACKUP_ERRORS;
             let version = if has_version { VERSION } else { "" };
             let label = format!("{name} - clusterId={cluster_id}{version}");
@@ -95,7 +92,7 @@ impl Connecting {
     }
 
     pub(super) fn poll(&mut self) -> Result<Option<Counters>, ClientError> {
-        Ok(poll_all(&mut self.0, &LABELS)?.map(Counters))
+        Ok(poll_all(&mut self.0)?.map(Counters))
     }
 }
 

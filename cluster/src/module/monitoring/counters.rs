@@ -28,10 +28,9 @@ use crate::{
     },
 };
 
-/// The values of the consensus module state counter (type 200).
+/// The values of the consensus module state counter (type 200) that follow the initial 0, `INIT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ModuleState {
-    Init = 0,
     Active = 1,
     Suspended = 2,
     Snapshot = 3,
@@ -109,91 +108,62 @@ enum CounterIndex {
     StandbySnapshots,
 }
 
-/// A counter's type id, label and initial value.
-pub(crate) type Row = (i32, &'static str, i64);
+/// A counter's type id and label.
+pub(crate) type Row = (i32, &'static str);
 
 /// The end of the label of an error counter.
 pub(crate) const VERSION: &str = concat!(" version=", env!("CARGO_PKG_VERSION"), " commit=taranis");
 
 const LABELS: [Row; 30] = [
-    (
-        type_id::CONSENSUS_MODULE_STATE,
-        "Consensus Module state",
-        ModuleState::Init as i64,
-    ),
-    (type_id::CLUSTER_NODE_ROLE, "Cluster node role", 0),
-    (
-        type_id::CLUSTER_CONTROL_TOGGLE,
-        "Cluster control toggle",
-        TOGGLE_INACTIVE,
-    ),
-    (type_id::COMMIT_POSITION, "Cluster commit-pos:", 0),
-    (
-        type_id::ELECTION_STATE,
-        "Cluster election state",
-        Code::Init as i64,
-    ),
-    (type_id::CONSENSUS_MODULE_ERRORS, "Cluster Errors", 0),
+    (type_id::CONSENSUS_MODULE_STATE, "Consensus Module state"),
+    (type_id::CLUSTER_NODE_ROLE, "Cluster node role"),
+    (type_id::CLUSTER_CONTROL_TOGGLE, "Cluster control toggle"),
+    (type_id::COMMIT_POSITION, "Cluster commit-pos:"),
+    (type_id::ELECTION_STATE, "Cluster election state"),
+    (type_id::CONSENSUS_MODULE_ERRORS, "Cluster Errors"),
     (
         type_id::CLUSTER_CLIENT_TIMEOUTS,
         "Cluster timed out client count",
-        0,
     ),
-    (type_id::ELECTION_COUNT, "Cluster election count", 0),
-    (type_id::LEADERSHIP_TERM_ID, "Cluster leadership term id", 0),
-    (
-        type_id::NODE_CONTROL_TOGGLE,
-        "Node control toggle",
-        TOGGLE_INACTIVE,
-    ),
+    (type_id::ELECTION_COUNT, "Cluster election count"),
+    (type_id::LEADERSHIP_TERM_ID, "Cluster leadership term id"),
+    (type_id::NODE_CONTROL_TOGGLE, "Node control toggle"),
     (
         type_id::CLUSTER_MAX_CYCLE_TIME,
         "Cluster max cycle time in ns",
-        0,
     ),
     (
         type_id::CLUSTER_CYCLE_TIME_EXCEEDED,
         "Cluster work cycle time exceeded count:",
-        0,
     ),
-    (type_id::SNAPSHOT_COUNT, "Cluster snapshot count", 0),
+    (type_id::SNAPSHOT_COUNT, "Cluster snapshot count"),
     (
         type_id::SNAPSHOT_MAX_DURATION,
         "Total max snapshot duration in ns",
-        0,
     ),
     (
         type_id::SNAPSHOT_DURATION_EXCEEDED,
         "Total max snapshot duration exceeded count:",
-        0,
     ),
-    (DIFFERENCES, "Cluster services that differ", 0),
-    (COMMAND_OUTCOME, "Cluster order outcome", 0),
-    (VALIDATION_OUTCOME, "Node validation outcome", 0),
-    (FOLLOWER_LAG, "Cluster follower lag in bytes", 0),
-    (Area::Commits.type_id(), "Cluster commit problem", 0),
-    (Area::Purges.type_id(), "Cluster purge problem", 0),
-    (Area::Timers.type_id(), "Cluster timer problem", 0),
-    (Area::Members.type_id(), "Cluster member problem", 0),
-    (Area::History.type_id(), "Cluster history problem", 0),
-    (SERVICE_VERSION, "Cluster service version", 0),
-    (
-        LOWEST_VERSION,
-        "Cluster lowest supported service version",
-        0,
-    ),
-    (
-        HIGHEST_VERSION,
-        "Cluster highest supported service version",
-        0,
-    ),
-    (COMPARED_POSITION, "Cluster state compared at position", 0),
-    (SERVICE_LAG, "Cluster service lag in bytes", 0),
-    (TRANSFER_OBSTACLE, "Cluster transfer obstacle", 0),
+    (DIFFERENCES, "Cluster services that differ"),
+    (COMMAND_OUTCOME, "Cluster order outcome"),
+    (VALIDATION_OUTCOME, "Node validation outcome"),
+    (FOLLOWER_LAG, "Cluster follower lag in bytes"),
+    (Area::Commits.type_id(), "Cluster commit problem"),
+    (Area::Purges.type_id(), "Cluster purge problem"),
+    (Area::Timers.type_id(), "Cluster timer problem"),
+    (Area::Members.type_id(), "Cluster member problem"),
+    (Area::History.type_id(), "Cluster history problem"),
+    (SERVICE_VERSION, "Cluster service version"),
+    (LOWEST_VERSION, "Cluster lowest supported service version"),
+    (HIGHEST_VERSION, "Cluster highest supported service version"),
+    (COMPARED_POSITION, "Cluster state compared at position"),
+    (SERVICE_LAG, "Cluster service lag in bytes"),
+    (TRANSFER_OBSTACLE, "Cluster transfer obstacle"),
 ];
 
 /// The counter that is added after those of `LABELS` if standby snapshots are accepted.
-const STANDBY_SNAPSHOTS: Row = (232, "Cluster standby snapshots received", 0);
+const STANDBY_SNAPSHOTS: Row = (232, "Cluster standby snapshots received");
 
 /// The module's counters while the driver is adding them.
 #[derive(Debug)]
@@ -209,7 +179,7 @@ impl Connecting {
         if is_there {
             return Err(ModuleError::Existing { cluster_id });
         }
-        let add = |(type_id, name, _): Row| {
+        let add = |(type_id, name): Row| {
             let has_version = type_id == type_id::CONSENSUS_MODULE_ERRORS;
             let version = if has_version { VERSION } else { "" };
             let threshold = match type_id {
@@ -239,7 +209,7 @@ impl Connecting {
         mut self,
         context: &ModuleContext,
     ) -> Result<Result<ModuleCounters, Self>, ModuleError> {
-        let Some(counters) = poll_all(&mut self.0, &LABELS)? else {
+        let Some(counters) = poll_all(&mut self.0)? else {
             return Ok(Err(self));
         };
         Ok(Ok(ModuleCounters {
@@ -253,11 +223,10 @@ impl Connecting {
     }
 }
 
-/// Polls the counters that are being added. Once all are there, takes them and gives them the
-/// initial values in `rows`.
+/// Polls the counters that are being added. Once all are there, takes them and sets them to 0,
+/// which is also the value of each initial state and of an inactive toggle.
 pub(crate) fn poll_all(
     adding: &mut Vec<Adding<Counter>>,
-    rows: &[Row],
 ) -> Result<Option<Vec<Counter>>, ClientError> {
     let polled = std::mem::take(adding).into_iter().map(Adding::poll);
     *adding = polled.collect::<Result<_, _>>()?;
@@ -269,8 +238,8 @@ pub(crate) fn poll_all(
         Adding::Pending(_) => None,
     });
     let counters: Vec<Counter> = added.collect();
-    for (counter, (.., first)) in counters.iter().zip(rows) {
-        counter.set(*first);
+    for counter in &counters {
+        counter.set(0);
     }
     Ok(Some(counters))
 }
