@@ -229,6 +229,11 @@ fn bind_to_host_of(channel: &mut ChannelUri, endpoint: &str) -> Result<(), UriEr
 mod tests {
     use super::*;
 
+    const TAGS: Tags = Tags {
+        channel: 7,
+        entity: 8,
+    };
+
     fn member() -> Member {
         Member {
             id: 2,
@@ -259,11 +264,7 @@ mod tests {
     #[test]
     fn a_new_log_starts_at_term_0_and_goes_to_destinations_08_3_2() {
         let context = ModuleContext::default();
-        let tags = Tags {
-            channel: 7,
-            entity: 8,
-        };
-        let channel = log_publication(&context, &member(), tags, (None, 0), false).unwrap();
+        let channel = log_publication(&context, &member(), TAGS, (None, 0), false).unwrap();
         assert_is(
             &channel,
             "aeron:udp?term-length=64m|alias=log|tags=7,8|ssc=false|control-mode=manual|control=h:0|init-term-id=0|term-id=0|\
@@ -282,12 +283,8 @@ mod tests {
             term_length: 65_536,
             mtu_length: 1408,
         };
-        let tags = Tags {
-            channel: 7,
-            entity: 8,
-        };
         let at = (Some(shape), 65_536 + 96);
-        let channel = log_publication(&context, &member(), tags, at, true).unwrap();
+        let channel = log_publication(&context, &member(), TAGS, at, true).unwrap();
         assert_is(
             &channel,
             "aeron:udp?endpoint=224.0.1.1:9|mtu=1408|alias=log|tags=7,8|ssc=true|init-term-id=5|term-id=6|term-offset=96|\
@@ -297,22 +294,18 @@ mod tests {
 
     #[test]
     fn services_spy_on_a_leaders_log_and_share_a_followers_endpoint() {
-        let tags = Tags {
-            channel: 7,
-            entity: 8,
-        };
-        let recording = leader_recording("aeron:udp?term-length=64k", tags, -3).unwrap();
+        let recording = leader_recording("aeron:udp?term-length=64k", TAGS, -3).unwrap();
         assert_is(
             &recording.to_string(),
             "aeron:udp?tags=7|session-id=-3|alias=log",
         );
         assert!(leader_services(&recording).starts_with("aeron-spy:aeron:udp?"));
-        let ipc = leader_recording("aeron:ipc", tags, -3).unwrap();
+        let ipc = leader_recording("aeron:ipc", TAGS, -3).unwrap();
         assert_is(
             &leader_services(&ipc),
             "aeron:ipc?tags=7|session-id=-3|alias=log",
         );
-        let follower = follower_subscription("aeron:udp?rcv-wnd=1m", tags, -3).unwrap();
+        let follower = follower_subscription("aeron:udp?rcv-wnd=1m", TAGS, -3).unwrap();
         assert_is(
             &follower,
             "aeron:udp?tags=7,8|control-mode=manual|session-id=-3|group=true|rejoin=false|alias=log-cm|rcv-wnd=1m",

@@ -4,11 +4,8 @@ use taranis_transport::security::{
     AccessControl, Authenticator, AuthorisationService, PRINCIPAL_MAX, Verdict,
 };
 
-use super::world::{TERM, World, connect_request};
-use crate::consensus::codecs::{
-    AdminRequestType,
-    ingress::{AdminRequest, ChallengeResponse, SessionConnectRequest},
-};
+use super::world::{World, connect_request};
+use crate::consensus::codecs::ingress::SessionConnectRequest;
 
 /// An authenticator that accepts `ann`, challenges `bob`, never decides on `eve`, gives `max` an
 /// overlong principal, and rejects everyone else.
@@ -163,11 +160,7 @@ fn a_challenged_client_gets_a_session_only_with_the_correct_response() {
         );
         world.lead();
         assert_eq!(world.sessions.pending(), 1);
-        world.send_message(&ChallengeResponse {
-            correlation_id: id * 10 + 1,
-            cluster_session_id: id,
-            encoded_credentials: right,
-        });
+        world.answer_challenge(id, id * 10 + 1, right);
         let heard = answer(&mut world);
         let correlation_text = format!("correlation_id: {}", id * 10 + 1);
         assert!(
@@ -187,11 +180,7 @@ fn an_unsolicited_challenge_response_opens_no_session() {
         (world.sessions.pending() == 1).then_some(())
     });
     for cluster_session_id in [1, 2, -1] {
-        world.send_message(&ChallengeResponse {
-            correlation_id: 8,
-            cluster_session_id,
-            encoded_credentials: b"bob!",
-        });
+        world.answer_challenge(cluster_session_id, 8, b"bob!");
     }
     for _ in 0..50 {
         world.lead();
@@ -212,20 +201,10 @@ fn only_an_authorised_client_can_request_a_snapshot() {
     answer(&mut world);
     ask(&mut world, 8, b"bob");
     answer(&mut world);
-    world.send_message(&ChallengeResponse {
-        correlation_id: 9,
-        cluster_session_id: 2,
-        encoded_credentials: b"bob!",
-    });
+    world.answer_challenge(2, 9, b"bob!");
     answer(&mut world);
     for cluster_session_id in [2, 1] {
-        world.send_message(&AdminRequest {
-            leadership_term_id: TERM,
-            cluster_session_id,
-            correlation_id: 70 + cluster_session_id,
-            request_type: Some(AdminRequestType::Snapshot),
-            payload: &[],
-        });
+        world.request_snapshot(cluster_session_id, 70 + cluster_session_id);
     }
     let heard = answer(&mut world);
     assert!(

@@ -109,10 +109,7 @@ fn an_election_rolls_back_uncommitted_session_changes() {
     let mut world = World::leader("sessions-restore");
     let kept = world.open(1);
     let position = world.log.position();
-    let time = world.time;
-    world
-        .sessions
-        .on_service_close(kept, SessionRole::Leader(&mut world.log), time);
+    world.close_by_service(kept);
     let lost = world.open(2);
     assert_eq!(world.sessions.next_committed_session_id(), 1);
     world.commit(position);
@@ -171,10 +168,7 @@ fn a_session_whose_open_and_close_are_both_rolled_back_is_not_restored() {
     let mut world = World::leader("sessions-both");
     let position = world.log.position();
     let id = world.open(1);
-    let time = world.time;
-    world
-        .sessions
-        .on_service_close(id, SessionRole::Leader(&mut world.log), time);
+    world.close_by_service(id);
     world.sessions.prepare_for_election(position);
     assert!(world.sessions.is_empty());
 }
@@ -183,10 +177,7 @@ fn a_session_whose_open_and_close_are_both_rolled_back_is_not_restored() {
 fn a_close_that_is_committed_stays() {
     let mut world = World::leader("sessions-closed");
     let id = world.open(1);
-    let time = world.time;
-    world
-        .sessions
-        .on_service_close(id, SessionRole::Leader(&mut world.log), time);
+    world.close_by_service(id);
     let position = world.log.position();
     world.commit(position);
     world.sessions.prepare_for_election(position);

@@ -2,17 +2,12 @@
 
 use taranis_runtime::clock::Now;
 
-use super::world::{IPC, TERM, World, beginning, connect_request};
+use super::world::{IPC, NOTHING, TERM, World, beginning, connect_request};
 use crate::{
     client::{ClusterContext, Connect, Egress},
-    consensus::codecs::{
-        AdminRequestType, CloseReason, ClusterAction,
-        ingress::{AdminRequest, SessionConnectRequest},
-    },
+    consensus::codecs::{CloseReason, ClusterAction, ingress::SessionConnectRequest},
     module::sessions::{NotAppended, SessionRole},
 };
-
-const NOTHING: [&str; 0] = [];
 
 /// The first session has id 1, and its open event follows the term's 96-byte first event (09 §6.3,
 /// §20 check 15).
@@ -193,13 +188,7 @@ fn messages_of_another_term_or_session_are_dropped_and_others_get_cluster_time()
 fn an_admin_request_is_refused_by_default_and_a_malformed_message_is_reported() {
     let mut world = World::leader("sessions-admin");
     let id = world.open(1);
-    world.send_message(&AdminRequest {
-        leadership_term_id: TERM,
-        cluster_session_id: id,
-        correlation_id: 55,
-        request_type: Some(AdminRequestType::Snapshot),
-        payload: &[],
-    });
+    world.request_snapshot(id, 55);
     world.offer(&[1, 2, 3]);
     world.send(TERM, id, b"goes on");
     world.lead();
@@ -389,9 +378,7 @@ fn our_cluster_client_opens_a_session_sends_and_closes() {
         events[0].1.contains(&format!("payload: {:?}", b"hello")),
         "{events:?}"
     );
-    world
-        .sessions
-        .on_service_close(1, SessionRole::Leader(&mut world.log), world.time);
+    world.close_by_service(1);
     let mut closed = false;
     world.until("the client hears of its end", |_| {
         let polled = session.poll(Now::read(), |egress| {

@@ -1,8 +1,8 @@
 //! Tests of how sessions close (09 §6.1, §6.4).
 
-use super::world::{IPC, TERM, World};
+use super::world::{IPC, NOTHING, TERM, World};
 use crate::{
-    consensus::codecs::{CloseReason, ingress::SessionCloseRequest, log::SessionOpenEvent},
+    consensus::codecs::{CloseReason, log::SessionOpenEvent},
     module::sessions::{
         SessionRole, SessionState,
         egress::{Egress, Response},
@@ -10,8 +10,6 @@ use crate::{
         pending::{ConnectRequest, admission::AuthState},
     },
 };
-
-const NOTHING: [&str; 0] = [];
 
 #[test]
 fn a_silent_client_is_closed_and_counted_and_one_that_keeps_alive_is_not() {
@@ -70,15 +68,11 @@ fn a_connect_request_whose_egress_never_connects_expires_after_the_session_timeo
 fn a_client_that_closes_gets_no_event_and_a_service_that_closes_it_does() {
     let mut world = World::leader("sessions-close");
     let (first, second) = (world.open(1), world.open(2));
-    world.send_message(&SessionCloseRequest {
-        leadership_term_id: TERM,
-        cluster_session_id: first,
-    });
+    world.request_close(first);
     world.lead();
     assert!(world.events()[0].1.contains("close_reason: ClientAction"));
     assert_eq!(world.heard(), NOTHING);
-    let (role, time) = (SessionRole::Leader(&mut world.log), world.time);
-    world.sessions.on_service_close(second, role, time);
+    world.close_by_service(second);
     assert!(world.events()[0].1.contains("close_reason: ServiceAction"));
     let heard = world.heard();
     assert!(heard[0].contains("detail: \"SERVICE_ACTION\""), "{heard:?}");
@@ -111,10 +105,7 @@ fn a_close_that_the_log_refuses_is_appended_later() {
     let mut world = World::leader("sessions-close-later");
     let id = world.open(1);
     while world.log.append_timer(1, 1).is_ok() {}
-    world.send_message(&SessionCloseRequest {
-        leadership_term_id: TERM,
-        cluster_session_id: id,
-    });
+    world.request_close(id);
     world.lead();
     let session = world.sessions.open.get(id).unwrap();
     assert_eq!(

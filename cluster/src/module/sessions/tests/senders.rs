@@ -4,11 +4,7 @@ use super::{
     admission::{answer, ask, guarded},
     world::{IPC, TERM, World},
 };
-use crate::consensus::codecs::{
-    AdminRequestType,
-    ingress::{AdminRequest, ChallengeResponse, SessionCloseRequest},
-    resumption::{self, ResumeToken},
-};
+use crate::consensus::codecs::resumption::{self, ResumeToken};
 
 /// Opens session 1 for `ann`, then switches to the publication of a client that has failed
 /// authentication.
@@ -27,17 +23,8 @@ fn beside_a_rejected_client(test: &str) -> World {
 fn another_client_cannot_send_close_or_administrate_in_a_session() {
     let mut world = beside_a_rejected_client("sessions-foreign");
     world.send(TERM, 1, b"foreign");
-    world.send_message(&AdminRequest {
-        leadership_term_id: TERM,
-        cluster_session_id: 1,
-        correlation_id: 9,
-        request_type: Some(AdminRequestType::Snapshot),
-        payload: &[],
-    });
-    world.send_message(&SessionCloseRequest {
-        leadership_term_id: TERM,
-        cluster_session_id: 1,
-    });
+    world.request_snapshot(1, 9);
+    world.request_close(1);
     world.lead();
     assert_eq!(world.events(), []);
     assert_eq!(world.sessions.take_snapshot_requests(), []);
@@ -67,19 +54,12 @@ fn another_client_cannot_answer_a_challenge() {
     let mut world = guarded("sessions-foreign-answer");
     ask(&mut world, 7, b"bob");
     assert!(answer(&mut world).starts_with("Challenge"));
-    let respond = |world: &mut World, encoded_credentials| {
-        world.send_message(&ChallengeResponse {
-            correlation_id: 8,
-            cluster_session_id: 1,
-            encoded_credentials,
-        });
-    };
     world.switch_publication(IPC);
-    respond(&mut world, b"wrong");
+    world.answer_challenge(1, 8, b"wrong");
     world.lead();
     assert_eq!(world.sessions.pending(), 1);
     world.swap_streams();
-    respond(&mut world, b"bob!");
+    world.answer_challenge(1, 8, b"bob!");
     assert!(answer(&mut world).contains("code: Ok"));
 }
 

@@ -11,8 +11,11 @@ use taranis_transport::{
 use crate::{
     consensus::{
         codecs::{
-            EgressMessage, LogEvent, SessionMessageHeader,
-            ingress::{SessionConnectRequest, SessionKeepAlive},
+            AdminRequestType, EgressMessage, LogEvent, SessionMessageHeader,
+            ingress::{
+                AdminRequest, ChallengeResponse, SessionCloseRequest, SessionConnectRequest,
+                SessionKeepAlive,
+            },
         },
         quorum::Committed,
     },
@@ -25,6 +28,7 @@ use crate::{
 
 pub(super) const TERM: i64 = 5;
 pub(super) const SECOND: i64 = 1_000_000_000;
+pub(super) const NOTHING: [&str; 0] = [];
 const MEMBERS: &str = "0,a:1,a:2,a:3,a:4,a:5|1,b:2,b:3,b:4,b:5,b:6";
 const LOG: &str = "aeron:ipc?term-length=64k|mtu=1408";
 pub(super) const IPC: &str = "aeron:ipc?term-length=64k";
@@ -163,6 +167,37 @@ impl World {
         self.send_message(&connect_request(correlation_id));
     }
 
+    pub(super) fn answer_challenge(&mut self, id: i64, correlation_id: i64, credentials: &[u8]) {
+        self.send_message(&ChallengeResponse {
+            correlation_id,
+            cluster_session_id: id,
+            encoded_credentials: credentials,
+        });
+    }
+
+    pub(super) fn request_snapshot(&mut self, id: i64, correlation_id: i64) {
+        self.send_message(&AdminRequest {
+            leadership_term_id: TERM,
+            cluster_session_id: id,
+            correlation_id,
+            request_type: Some(AdminRequestType::Snapshot),
+            payload: &[],
+        });
+    }
+
+    pub(super) fn request_close(&mut self, id: i64) {
+        self.send_message(&SessionCloseRequest {
+            leadership_term_id: TERM,
+            cluster_session_id: id,
+        });
+    }
+
+    /// Closes a session as the leader's service does.
+    pub(super) fn close_by_service(&mut self, id: i64) {
+        let role = SessionRole::Leader(&mut self.log);
+        self.sessions.on_service_close(id, role, self.time);
+    }
+
     /// Runs one duty cycle of the leader: the ingress poll and the periodic work on sessions.
     pub(super) fn lead(&mut self) -> usize {
         let polled = self.sessions.poll_ingress(
@@ -193,7 +228,7 @@ impl World {
             let id = world.sessions.ids.next() - 1;
             world.sessions.open.get(id).map(|session| session.id)
         });
-        assert_eq!(self.faults(), [] as [&str; 0]);
+        assert_eq!(self.faults(), NOTHING);
         self.events();
         self.heard();
         id
