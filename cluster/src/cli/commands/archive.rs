@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Args;
 
 use crate::{
-    cli::commands::archive_tool::Tool,
+    cli::commands::{CLI, archive_tool::Tool},
     node::{NodeError, ProcessRole, Supervisor},
     program::settings::SettingsFlags,
 };
@@ -35,7 +35,7 @@ impl Archive {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         if let Some(mut tool) = self.tool {
             tool.locate()?;
-            return Ok(crate::cli::commands::CLI.report_result(tool.run(), |_| false));
+            return Ok(CLI.report_result(tool.run(), |_| false));
         }
         let Some(settings) = self.settings.load(ProcessRole::Archive)? else {
             return Ok(ExitCode::SUCCESS);
@@ -46,7 +46,7 @@ impl Archive {
             }
             builder.add_archive(&settings)?;
             let running = builder.run(&settings.process)?;
-            crate::cli::commands::CLI.print_info(&format!(
+            CLI.print_info(&format!(
                 "archive in {} on {}: {}, {}\n",
                 settings.archive.storage.dir.display(),
                 settings.aeron_dir().display(),
@@ -57,8 +57,7 @@ impl Archive {
                 .wait()
                 .map_err(|error| error.naming_setting(&settings))
         })?;
-        crate::cli::commands::CLI
-            .print_info(&format!("archive ended: {} {}\n", reason.by, reason.why));
+        CLI.print_info(&format!("archive ended: {} {}\n", reason.by, reason.why));
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -4,6 +4,7 @@ use std::{process::ExitCode, thread, time::Duration};
 
 use crate::{
     admin::{local, output::Progress},
+    cli::commands::CLI,
     node::{NodeError, NodeSettings, ProcessRole, Running, Supervisor, off_pinned_cores},
     program::settings::SettingsFlags,
 };
@@ -36,7 +37,7 @@ impl Backup {
             builder.add_archive(&settings)?;
             builder.add_backup(&settings)?;
             let running = builder.run(&settings.process)?;
-            crate::cli::commands::CLI.print_info(&format!(
+            CLI.print_info(&format!(
                 "backup in {} and {} on {}: {}, {}\n",
                 settings.cluster.context.dir.display(),
                 settings.archive.storage.dir.display(),
@@ -47,8 +48,7 @@ impl Backup {
             off_pinned_cores(&running, || show_progress(&running, &settings));
             running.wait()
         })?;
-        crate::cli::commands::CLI
-            .print_info(&format!("backup ended: {} {}\n", reason.by, reason.why));
+        CLI.print_info(&format!("backup ended: {} {}\n", reason.by, reason.why));
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -64,7 +64,7 @@ fn show_progress(running: &Running, settings: &NodeSettings) {
             Some(None) => {
                 progress = None;
                 if !std::mem::replace(&mut has_caught_up, true) {
-                    crate::cli::commands::CLI.note("the backup follows the cluster's log");
+                    CLI.note("the backup follows the cluster's log");
                 }
             }
             None => {}

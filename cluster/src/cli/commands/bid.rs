@@ -3,7 +3,7 @@
 use std::{convert::identity, process::ExitCode};
 
 use crate::{
-    cli::client::SessionFlags,
+    cli::{client::SessionFlags, commands::CLI},
     demo::auction::{bid::Answer, rounds::bid_through},
     node::NodeError,
     program::number,
@@ -52,7 +52,7 @@ impl Auction {
                     }
                 }
             };
-            let tell = |line: &str| crate::cli::commands::CLI.print_info(line);
+            let tell = |line: &str| CLI.print_info(line);
             bid_through(request, bid.customer, bid.price, bid.bids, tell)
                 .map_err(|why| plan.fault(why))
         })

@@ -4,6 +4,7 @@
 use std::{env, ffi::OsString, path::Path, process::ExitCode};
 
 use crate::{
+    cli::commands::CLI,
     node::{NodeError, ProcessRole, Supervisor},
     program::settings::SettingsFlags,
 };
@@ -45,7 +46,7 @@ impl Driver {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         if self.aeron_version {
             let own = env!("CARGO_PKG_VERSION");
-            crate::cli::commands::CLI.print(&format!(
+            CLI.print(&format!(
                 "aeronmd 1.52.2 major 1 minor 52 patch 2 git taranis-{own}\n"
             ))?;
             return Ok(ExitCode::SUCCESS);
@@ -57,7 +58,7 @@ impl Driver {
         let reason = Supervisor::new()?.run(|mut builder| {
             builder.add_driver(&settings)?;
             let running = builder.run(&settings.process)?;
-            crate::cli::commands::CLI.print_info(&format!(
+            CLI.print_info(&format!(
                 "media driver in {}: {}, {}\n",
                 settings.aeron_dir().display(),
                 crate::node::settings::cores::describe_threads(&settings),
@@ -65,7 +66,7 @@ impl Driver {
             ));
             running.wait()
         })?;
-        crate::cli::commands::CLI.print_info(&format!(
+        CLI.print_info(&format!(
             "media driver ended: {} {}\n",
             reason.by, reason.why
         ));

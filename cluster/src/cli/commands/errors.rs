@@ -24,7 +24,10 @@ use crate::{
         local::is_warning,
         output::{Cell, Table},
     },
-    cli::commands::stat::{DriverDirFlag, has},
+    cli::commands::{
+        CLI, json,
+        stat::{DriverDirFlag, has},
+    },
     node::NodeError,
 };
 
@@ -65,11 +68,11 @@ impl Errors {
         errors.retain(|it| Some(it.last_ms) >= since_ms && has(&it.text, self.text.as_deref()));
         let status = u8::from(self.check && errors.iter().any(|it| !is_warning(&it.text)));
         let report = if self.json {
-            crate::cli::commands::json::table(&table(errors))
+            json::table(&table(errors))
         } else {
             text(&errors)
         };
-        crate::cli::commands::CLI.print(&report)?;
+        CLI.print(&report)?;
         Ok(ExitCode::from(status))
     }
 }

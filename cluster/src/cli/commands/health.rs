@@ -13,6 +13,7 @@ use crate::{
     },
     cli::commands::{
         installed::{self, Installed},
+        show,
         stat::{DriverDirFlag, confirmed_sample},
     },
     node::NodeError,
@@ -48,11 +49,7 @@ impl Health {
         }
         let sample = confirmed_sample(&self.place.open()?);
         let (table, are_healthy) = report(&sample, &self.expect);
-        crate::cli::commands::CLI.print(&if self.json {
-            crate::cli::commands::json::table(&table)
-        } else {
-            table.to_text()
-        })?;
+        show(&table, self.json)?;
         Ok(ExitCode::from(u8::from(!are_healthy)))
     }
 }

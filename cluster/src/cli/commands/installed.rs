@@ -6,6 +6,7 @@ use std::{
 };
 
 use crate::{
+    cli::commands::CLI,
     node::{
         Flag, NodeError, NodeSettings,
         settings::config_dir::{BACKUP_FILE, PACKAGED_SETTINGS, settings_file},
@@ -59,7 +60,7 @@ impl Installed {
             Self::Backup => "backup",
         };
         let text = format!("using the installed {node}: {}", place.display());
-        ANNOUNCED.call_once(|| crate::cli::commands::CLI.note(&text));
+        ANNOUNCED.call_once(|| CLI.note(&text));
     }
 
     /// Returns the installed node and its settings file, unless variables describe another node.
@@ -162,7 +163,7 @@ pub(crate) fn flags_or(given: &SettingsFlags) -> SettingsFlags {
 pub(crate) fn readable_or(given: &SettingsFlags) -> SettingsFlags {
     match Installed::with_settings().filter(|_| given.is_empty()) {
         Some((_, file)) if read_text(&file).is_err() => {
-            crate::cli::commands::CLI.note(&format!(
+            CLI.note(&format!(
                 "using the default settings, because {} is unreadable; use sudo for the installed node",
                 file.display()
             ));

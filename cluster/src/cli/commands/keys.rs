@@ -15,7 +15,10 @@ use crate::{
     admin::output::{Cell, Table},
     cli::{
         client::refused,
-        commands::stat::{DriverDirFlag, confirmed_sample, status_of},
+        commands::{
+            CLI, json,
+            stat::{DriverDirFlag, confirmed_sample, status_of},
+        },
     },
     node::NodeError,
 };
@@ -75,7 +78,7 @@ impl Keys {
             }
             Self::Links(links) => return links.show(),
         };
-        crate::cli::commands::CLI.print(&format!("{}\n", key.trust_line()))?;
+        CLI.print(&format!("{}\n", key.trust_line()))?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -115,8 +118,8 @@ impl Links {
         for row in links.filter_map(|link| row(&sample, link)) {
             table.add(row);
         }
-        crate::cli::commands::CLI.print(&match self.json {
-            true => crate::cli::commands::json::table(&table),
+        CLI.print(&match self.json {
+            true => json::table(&table),
             false if sample.of_type(type_id::ENCRYPTED_SOCKETS).next().is_none() => {
                 "this driver's encryption is off\n".to_owned()
             }

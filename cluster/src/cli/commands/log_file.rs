@@ -4,6 +4,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use crate::{
     admin::output::{Cell, Table},
+    cli::commands::{CLI, show},
     node::NodeError,
     program::number,
 };
@@ -61,13 +62,9 @@ impl Log {
             rows.add(self.row(frame));
         }
         let table = describe(&log, rows);
-        crate::cli::commands::CLI.print(&if self.json {
-            crate::cli::commands::json::table(&table)
-        } else {
-            table.to_text()
-        })?;
+        show(&table, self.json)?;
         if let Some(next) = frames.get(self.frames) {
-            crate::cli::commands::CLI.note(&format!(
+            CLI.note(&format!(
                 "more frames follow; continue with --from {}",
                 next.position
             ));

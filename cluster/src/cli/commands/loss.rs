@@ -8,7 +8,10 @@ use taranis_transport::loss_report::{self, LOSS_REPORT_FILE, LossEntry};
 
 use crate::{
     admin::output::{Cell, Table},
-    cli::commands::stat::{DriverDirFlag, StreamFilter, driver_dir, has},
+    cli::commands::{
+        CLI, json,
+        stat::{DriverDirFlag, StreamFilter, driver_dir, has},
+    },
     node::NodeError,
 };
 
@@ -42,7 +45,7 @@ impl Loss {
         })?;
         entries.retain(|entry| self.wants(entry));
         let text = if self.json {
-            crate::cli::commands::json::table(&table(&entries))
+            json::table(&table(&entries))
         } else {
             let lines: String = entries.iter().map(|entry| entry.line() + "\n").collect();
             format!(
@@ -51,7 +54,7 @@ impl Loss {
                 entries.len()
             )
         };
-        crate::cli::commands::CLI.print(&text)?;
+        CLI.print(&text)?;
         Ok(ExitCode::from(u8::from(self.check && !entries.is_empty())))
     }
 

@@ -36,6 +36,7 @@ mod top;
 use std::process::ExitCode;
 
 use crate::{
+    admin::output::{Cell, Table},
     demo::{
         DemoError,
         auction::{self, application},
@@ -100,6 +101,30 @@ enum Sub {
     #[command(name = "sub")]
     Subscribe(messages::Subscribe),
     Top(top::Top),
+}
+
+/// Prints a table as JSON or as text.
+fn show(table: &Table, is_json: bool) -> Result<ExitCode, NodeError> {
+    CLI.print(&if is_json {
+        json::table(table)
+    } else {
+        table.to_text()
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints a result as one line, which has either `text` or the `fields` as JSON.
+fn show_line(
+    text: &str,
+    fields: Vec<(&'static str, Cell)>,
+    is_json: bool,
+) -> Result<ExitCode, NodeError> {
+    CLI.print(&if is_json {
+        json::line(&Cell::Fields(fields))
+    } else {
+        format!("{text}\n")
+    })?;
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Reports invalid arguments. A command of `taranis cluster` is often typed without that word.

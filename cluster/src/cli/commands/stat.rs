@@ -25,7 +25,9 @@ use crate::{
         output::{Cell, Table},
     },
     cli::commands::{
+        CLI,
         installed::{self, Installed},
+        json,
         member_files::quoted,
     },
     node::{NodeError, StatView, metrics_of},
@@ -57,7 +59,7 @@ impl Stat {
             if self.prometheus {
                 metrics_of(sample).into_text()
             } else if self.look.json {
-                crate::cli::commands::json::table(&table(sample.counters))
+                json::table(&table(sample.counters))
             } else {
                 stat.report_of(&sample)
             }
@@ -172,7 +174,7 @@ impl ReportFlags {
         let stat = self.place.open()?;
         let sample = confirmed_sample(&stat);
         let life = sample.life;
-        crate::cli::commands::CLI.print(&report(&stat, sample))?;
+        CLI.print(&report(&stat, sample))?;
         Ok(status_of(life))
     }
 }
@@ -192,7 +194,7 @@ pub(crate) fn status_of(life: Life) -> ExitCode {
     let Some(text) = dead_driver_message(life) else {
         return ExitCode::SUCCESS;
     };
-    crate::cli::commands::CLI.print_error(&text);
+    CLI.print_error(&text);
     ExitCode::FAILURE
 }
 

@@ -9,7 +9,7 @@ use taranis_transport::tools::streams::Stream;
 
 use crate::{
     admin::output::{Cell, Table},
-    cli::commands::stat::ReportFlags,
+    cli::commands::{json, stat::ReportFlags},
     node::NodeError,
 };
 
@@ -111,7 +111,7 @@ fn show(look: &ReportFlags, table: &dyn Fn(&[Stream]) -> Table) -> Result<ExitCo
         });
         let table = table(&streams);
         if look.json {
-            crate::cli::commands::json::table(&table)
+            json::table(&table)
         } else {
             table.to_text()
         }

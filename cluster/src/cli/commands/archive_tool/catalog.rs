@@ -12,7 +12,7 @@ use super::{
     report::{self, Entry, block},
     stream,
 };
-use crate::admin::output::Cell;
+use crate::{admin::output::Cell, cli::commands::json};
 
 const HEADS: [&str; 7] = [
     "id", "state", "start", "stop", "stream", "session", "channel",
@@ -42,7 +42,7 @@ pub(super) fn describe(of: &Recordings, now_ms: i64) -> CommandResult {
     let archive = archive(&tool, now_ms);
     let write = |out: &mut dyn Write| {
         if of.place.json {
-            let [archive, catalog] = [&archive, &catalog].map(crate::cli::commands::json::text);
+            let [archive, catalog] = [&archive, &catalog].map(json::text);
             write!(
                 out,
                 r#"{{"archive": {archive}, "catalog": {catalog}, "recordings": "#
@@ -82,11 +82,7 @@ fn json_array(out: &mut dyn Write, entries: &[Entry<'_>]) -> io::Result<()> {
     write!(out, "[")?;
     for (index, entry) in entries.iter().enumerate() {
         let comma = if index == 0 { "" } else { ", " };
-        write!(
-            out,
-            "{comma}{}",
-            crate::cli::commands::json::text(&report::entry(entry))
-        )?;
+        write!(out, "{comma}{}", json::text(&report::entry(entry)))?;
     }
     write!(out, "]")
 }

@@ -15,6 +15,7 @@ use taranis_archive::{
 use taranis_runtime::{io::OsDisk, mem::FileRegions};
 
 use super::{CommandResult, Recordings, report, stream};
+use crate::cli::commands::json;
 
 const BYTES_PER_LINE: usize = 16;
 
@@ -59,7 +60,7 @@ fn as_json(out: &mut dyn Write, id: i64, frame: RecordedFrame<'_>) -> io::Result
         "flags": frame.flags,
         "payload": hex::encode(frame.payload),
     });
-    out.write_all(crate::cli::commands::json::line(&line).as_bytes())
+    out.write_all(json::line(&line).as_bytes())
 }
 
 fn as_text(out: &mut dyn Write, frame: RecordedFrame<'_>) -> io::Result<()> {

@@ -15,7 +15,10 @@ use std::{
 };
 
 use crate::{
-    cli::client::refused,
+    cli::{
+        client::refused,
+        commands::{CLI, json},
+    },
     node::{NodeError, NodeSettings},
 };
 use clap::{Args, Subcommand};
@@ -332,8 +335,8 @@ impl ArchiveDirFlags {
     }
 
     fn print_report(&self, report: Report) -> CommandResult {
-        crate::cli::commands::CLI.print(&if self.json {
-            crate::cli::commands::json::line(&report.json)
+        CLI.print(&if self.json {
+            json::line(&report.json)
         } else {
             printable::lines(&report.text)
         })?;

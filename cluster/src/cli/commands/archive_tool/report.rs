@@ -1,6 +1,6 @@
 //! The output of the archive subcommands, as text and as JSON.
 
-use crate::admin::local::is_warning;
+use crate::{admin::local::is_warning, cli::commands::json};
 use serde_json::{Value, json};
 use taranis_archive::{
     codecs::{RecordingState, catalog::RecordingDescriptor},
@@ -176,11 +176,7 @@ pub(super) fn recording(one: &Entry<'_>) -> String {
 pub(super) fn block(title: &str, object: &Value) -> String {
     let mut text = format!("{title}\n");
     let fields = object.as_object().into_iter().flatten();
-    text.extend(
-        fields.map(|(key, value)| {
-            format!("  {key:<22} {}\n", crate::cli::commands::json::text(value))
-        }),
-    );
+    text.extend(fields.map(|(key, value)| format!("  {key:<22} {}\n", json::text(value))));
     text
 }
 

@@ -11,6 +11,7 @@ use crate::{
         local::{AdminCommand, Member, OperatorError},
         output::Cell,
     },
+    cli::commands::show_line,
     node::NodeError,
     program::number,
 };
@@ -80,14 +81,6 @@ impl CommandTarget {
     }
 
     fn print(&self, done: &str) -> Result<ExitCode, NodeError> {
-        crate::cli::commands::CLI.print(&if self.json {
-            crate::cli::commands::json::line(&Cell::Fields(vec![(
-                "done",
-                Cell::Text(done.to_owned()),
-            )]))
-        } else {
-            format!("{done}\n")
-        })?;
-        Ok(ExitCode::SUCCESS)
+        show_line(done, vec![("done", Cell::Text(done.to_owned()))], self.json)
     }
 }

@@ -12,7 +12,7 @@ use crate::{
         local::{self, MemberChanges},
         output::{Cell, Progress},
     },
-    cli::commands::{member_files, stat::DriverDirFlag},
+    cli::commands::{CLI, member_files, show_line, stat::DriverDirFlag},
     node::{Member, NodeError},
     program::number,
 };
@@ -136,7 +136,7 @@ impl Via {
         let is_encrypted = self.is_encrypted()?;
         let status = self.send(&ids.iter().copied().fold(others, MemberChanges::remove))?;
         for id in ids.iter().filter(|_| is_encrypted) {
-            crate::cli::commands::CLI.note(&format!(
+            CLI.note(&format!(
                 "Once member {id} has stopped, revoke its key: delete its line from every trust \
                  file. If init-config or --like wrote the key, its name is node-{id}."
             ));
@@ -168,11 +168,7 @@ impl Via {
             let show = |awaited: &str| progress.update(|| awaited.to_owned());
             changes.apply(&member, &self.local.control()?, node.timeout(), show)?
         };
-        crate::cli::commands::CLI.print(&if self.local.json {
-            crate::cli::commands::json::line(&Cell::Fields(vec![("done", Cell::Text(done))]))
-        } else {
-            done + "\n"
-        })?;
-        Ok(ExitCode::SUCCESS)
+        let fields = vec![("done", Cell::Text(done.clone()))];
+        show_line(&done, fields, self.local.json)
     }
 }

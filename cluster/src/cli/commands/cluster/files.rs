@@ -7,7 +7,6 @@ use clap::{Args, value_parser};
 use taranis_runtime::config::system_environment;
 use taranis_transport::tools::printable;
 
-use super::inspect::show;
 use crate::{
     admin::{
         local::{
@@ -16,7 +15,10 @@ use crate::{
         },
         output::Table,
     },
-    cli::client::refused,
+    cli::{
+        client::refused,
+        commands::{CLI, installed, json, show},
+    },
     node::{NodeError, NodeSettings},
 };
 
@@ -80,7 +82,7 @@ impl Files {
     /// Returns the installed node's settings, if there is one and no flag names another.
     fn installed(&self) -> Result<Option<NodeSettings>, NodeError> {
         match self.dir.is_none() && self.config.is_empty() {
-            true => crate::cli::commands::installed::settings(),
+            true => installed::settings(),
             false => Ok(None),
         }
     }
@@ -131,7 +133,7 @@ impl Seed {
         let node = StoppedNode::hold(cluster_dir)?;
         let loss = loss_by_seeding(cluster_dir, &settings.archive.storage.dir);
         if let Some(loss) = loss.filter(|_| !self.accept_loss) {
-            crate::cli::commands::CLI.print_error(&format!(
+            CLI.print_error(&format!(
                 "nothing was changed, because {loss}. Add --accept-loss to drop them"
             ));
             return Ok(ExitCode::FAILURE);
@@ -182,8 +184,8 @@ impl RecoveryPlan {
 impl Errors {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         let logs = ErrorLogs::find(&self.files.dir()?)?;
-        crate::cli::commands::CLI.print(&if self.files.json {
-            crate::cli::commands::json::table(&logs.to_table())
+        CLI.print(&if self.files.json {
+            json::table(&logs.to_table())
         } else {
             printable::lines(&logs.to_text())
         })?;

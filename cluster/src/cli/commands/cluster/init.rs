@@ -5,7 +5,10 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::roster::Stopped;
-use crate::node::{NodeError, founding::why_init_is_not_needed};
+use crate::{
+    cli::commands::CLI,
+    node::{NodeError, founding::why_init_is_not_needed},
+};
 
 /// The flags of `taranis cluster init`.
 #[derive(Debug, Args)]
@@ -27,8 +30,7 @@ impl Init {
             };
             if let Some(reason) = why_init_is_not_needed(&settings) {
                 let id = settings.cluster.context.member_id;
-                crate::cli::commands::CLI
-                    .print(&format!("member {id} founds no cluster: {reason}\n"))?;
+                CLI.print(&format!("member {id} founds no cluster: {reason}\n"))?;
                 return Ok(ExitCode::SUCCESS);
             }
         }

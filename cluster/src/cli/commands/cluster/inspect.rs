@@ -11,9 +11,12 @@ use super::NodeFlags;
 use crate::{
     admin::{
         local::{Backup, Control, Member, Members as Answer},
-        output::{Cell, Table},
+        output::Cell,
     },
-    cli::client::refused,
+    cli::{
+        client::refused,
+        commands::{CLI, show, show_line},
+    },
     node::NodeError,
 };
 
@@ -48,16 +51,6 @@ pub(super) struct Leader {
     /// Exit with status 1 unless this node is the leader.
     #[arg(long)]
     check: bool,
-}
-
-pub(super) fn show(table: &Table, json: bool) -> Result<ExitCode, NodeError> {
-    let text = if json {
-        crate::cli::commands::json::table(table)
-    } else {
-        table.to_text()
-    };
-    crate::cli::commands::CLI.print(&text)?;
-    Ok(ExitCode::SUCCESS)
 }
 
 impl Describe {
@@ -127,19 +120,14 @@ impl Leader {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         let answer = self.members.ask()?;
         let Some(leader) = answer.leader else {
-            crate::cli::commands::CLI.print_error("this node knows of no leader");
+            CLI.print_error("this node knows of no leader");
             return Ok(ExitCode::FAILURE);
         };
-        if self.members.json {
-            let fields = vec![
-                ("leader", Cell::Number(leader.into())),
-                ("member", Cell::Number(answer.member_id.into())),
-            ];
-            crate::cli::commands::CLI
-                .print(&crate::cli::commands::json::line(&Cell::Fields(fields)))?;
-        } else {
-            crate::cli::commands::CLI.print(&format!("{leader}\n"))?;
-        }
+        let fields = vec![
+            ("leader", Cell::Number(leader.into())),
+            ("member", Cell::Number(answer.member_id.into())),
+        ];
+        show_line(&leader.to_string(), fields, self.members.json)?;
         let is_another = leader != answer.member_id;
         Ok(ExitCode::from(u8::from(self.check && is_another)))
     }

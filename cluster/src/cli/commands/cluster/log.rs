@@ -14,13 +14,17 @@ use taranis_runtime::{clock::Now, io::permissions::create_new};
 use taranis_transport::tools::date;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use super::{files::WithArchive, inspect::show};
+use super::files::WithArchive;
 use crate::{
     admin::{
         local::OperatorError,
         output::{Cell, OutputError},
     },
-    cli::{client::refused, restore::RestorePoint},
+    cli::{
+        client::refused,
+        commands::{CLI, json, show},
+        restore::RestorePoint,
+    },
     consensus::codecs::ClusterTimeUnit,
     node::NodeError,
     replay::{
@@ -117,17 +121,16 @@ impl Restore {
         };
         let settings = self.node.settings()?;
         let restore = crate::cli::restore::Restore::plan(&settings, point, &self.into)?;
-        crate::cli::commands::CLI.print(&match self.node.is_json() {
-            true => crate::cli::commands::json::table(&restore.to_table()),
+        CLI.print(&match self.node.is_json() {
+            true => json::table(&restore.to_table()),
             false => restore.to_text(),
         })?;
         if !self.accept_loss {
-            crate::cli::commands::CLI
-                .print_error("nothing was written. Add --accept-loss to drop all that");
+            CLI.print_error("nothing was written. Add --accept-loss to drop all that");
             return Ok(ExitCode::FAILURE);
         }
-        crate::cli::commands::CLI.note(&restore.write()?);
-        crate::cli::commands::CLI.note(
+        CLI.note(&restore.write()?);
+        CLI.note(
             "Stop all members, and move their directories aside. Then give each a copy of these \
              two that keeps their holes and owners, as `cp -a` and `rsync -aS` do, and start them \
              all. With a roster, run `taranis cluster force` on one copy \
@@ -279,7 +282,7 @@ impl Log {
                 return Err(purged.into());
             }
             if since.is_none() {
-                crate::cli::commands::CLI.note(&purged.to_string());
+                CLI.note(&purged.to_string());
             }
         }
         log = log.until_position(self.to.unwrap_or(i64::MAX));
@@ -310,7 +313,7 @@ impl Log {
             && !self.uncommitted
             && (last < from || self.to.is_none() && self.until.is_none())
         {
-            crate::cli::commands::CLI.note(&format!(
+            CLI.note(&format!(
                 "{left_out} more bytes are not known to be committed; --uncommitted shows them"
             ));
         }
@@ -363,7 +366,7 @@ impl Log {
             }
             _ => {}
         }
-        crate::cli::commands::json::line(&Cell::Fields(fields))
+        json::line(&Cell::Fields(fields))
     }
 }
 

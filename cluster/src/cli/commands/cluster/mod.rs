@@ -20,6 +20,7 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use crate::{
     admin::local::{AdminCommand, Member, MemberChanges, StoppedNode},
+    cli::commands::CLI,
     node::NodeError,
 };
 use clap::{Args, Subcommand};
@@ -186,7 +187,7 @@ impl Cluster {
             Sub::Log(log) => log.run(),
             Sub::ShowSnapshot(snapshot) => snapshot.run(),
             Sub::AcceptHistory(files) => files.change(StoppedNode::accept_history).inspect(|_| {
-                crate::cli::commands::CLI.note(
+                CLI.note(
                     "the node's next replay becomes its history, if its state agrees with the \
                      leader's; the old checkpoints are in checkpoints.dat.bak",
                 );

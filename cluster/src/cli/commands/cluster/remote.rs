@@ -11,6 +11,7 @@ use crate::{
     admin::{CREDENTIALS_VARIABLE, local::Member},
     cli::{
         client::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint, refused},
+        commands::installed,
         remote::{Remote, RemoteContext},
     },
     node::{NodeError, NodeSettings},
@@ -46,7 +47,7 @@ impl RemoteFlags {
         }
         let is_set = system_environment(ENDPOINTS_VARIABLE).is_some_and(|it| !it.is_empty());
         // The variable takes precedence over an installed node.
-        let local = crate::cli::commands::installed::default_driver_dir;
+        let local = installed::default_driver_dir;
         Ok(is_set && node.dir.is_none() && Member::find(&local()?, node.cluster_id).is_err())
     }
 

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Args;
 
 use crate::{
-    cli::commands::CLI,
+    cli::commands::{CLI, installed},
     node::{NodeError, NodeSettings, ProcessRole, StoppedMember},
     program::settings::SettingsFlags,
 };
@@ -38,7 +38,7 @@ pub(super) struct Force {
 impl Stopped {
     pub(super) fn settings(&self) -> SettingsFlags {
         let mut settings = match (&self.cluster_dir, &self.archive_dir) {
-            (None, None) => crate::cli::commands::installed::flags_or(&self.settings),
+            (None, None) => installed::flags_or(&self.settings),
             _ => self.settings.clone(),
         };
         for (key, dir) in [

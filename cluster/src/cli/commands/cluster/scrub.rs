@@ -4,9 +4,9 @@ use std::process::ExitCode;
 
 use clap::{ArgGroup, Args};
 
-use super::{NodeFlags, inspect::show, remote::RemoteFlags};
+use super::{NodeFlags, remote::RemoteFlags};
 use crate::{
-    cli::{remote::scrub::scrub_members, scrub::scrub_node},
+    cli::{commands::show, remote::scrub::scrub_members, scrub::scrub_node},
     node::NodeError,
 };
 

@@ -15,7 +15,10 @@ use crate::{
         local::OperatorError,
         output::{Cell, OutputError},
     },
-    cli::remote::{ClusterStatus, Remote},
+    cli::{
+        commands::{CLI, json},
+        remote::{ClusterStatus, Remote},
+    },
     node::NodeError,
     program::number,
 };
@@ -70,8 +73,8 @@ impl Status {
         } else {
             remote.status(timeout)?
         };
-        crate::cli::commands::CLI.print(&if self.json {
-            crate::cli::commands::json::table(&status.to_table())
+        CLI.print(&if self.json {
+            json::table(&status.to_table())
         } else {
             status.to_text_within(output_width())
         })?;
@@ -100,7 +103,7 @@ impl Status {
     /// Formats one update. On a terminal, a table replaces the one before it.
     fn update(&self, status: &ClusterStatus, is_terminal: bool, lines_shown: &mut u16) -> String {
         if self.json {
-            return crate::cli::commands::json::line(&Cell::Rows(status.to_table()));
+            return json::line(&Cell::Rows(status.to_table()));
         }
         let width = output_width();
         let table = status.to_text_within(width);

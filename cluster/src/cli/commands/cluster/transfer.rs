@@ -7,6 +7,7 @@ use clap::{ArgGroup, Args};
 use super::{inspect::Members, remote::RemoteFlags};
 use crate::{
     admin::{local::Member, output::Cell},
+    cli::commands::show_line,
     node::NodeError,
 };
 
@@ -38,13 +39,7 @@ impl Transfer {
             let member = Member::find(&node.dir()?, node.cluster_id)?;
             member.transfer(self.to, &self.leader.control()?, node.timeout())?
         };
-        if self.leader.json {
-            let fields = vec![("leader", Cell::Number(leader.into()))];
-            crate::cli::commands::CLI
-                .print(&crate::cli::commands::json::line(&Cell::Fields(fields)))?;
-        } else {
-            crate::cli::commands::CLI.print(&format!("member {leader} leads\n"))?;
-        }
-        Ok(ExitCode::SUCCESS)
+        let fields = vec![("leader", Cell::Number(leader.into()))];
+        show_line(&format!("member {leader} leads"), fields, self.leader.json)
     }
 }

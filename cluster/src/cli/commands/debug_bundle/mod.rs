@@ -23,7 +23,7 @@ use taranis_transport::tools::{date, errors, printable, stat::Stat};
 
 use crate::{
     admin::local::recording_log,
-    cli::commands::{doctor, errors::of_marks, health, stat::confirmed_sample},
+    cli::commands::{CLI, doctor, errors::of_marks, health, installed, stat::confirmed_sample},
     node::{NodeError, NodeSettings, secret_ids::hide_session_ids},
     program::settings::SettingsFlags,
 };
@@ -52,9 +52,7 @@ type Item = (&'static str, Result<String, String>);
 
 impl DebugBundle {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let Some(settings) =
-            crate::cli::commands::installed::readable_or(&self.settings).load_unchecked()?
-        else {
+        let Some(settings) = installed::readable_or(&self.settings).load_unchecked()? else {
             return Ok(ExitCode::SUCCESS);
         };
         let now_ms = Now::read().epoch_ms();
@@ -85,8 +83,8 @@ impl DebugBundle {
             what: path.display().to_string(),
             cause: taranis_runtime::io::permissions::explain(&path, cause),
         })?;
-        crate::cli::commands::CLI.print_error(&missing);
-        crate::cli::commands::CLI.print(&format!("{}\n", path.display()))?;
+        CLI.print_error(&missing);
+        CLI.print(&format!("{}\n", path.display()))?;
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -14,6 +14,7 @@ use std::{collections::BTreeSet, fmt::Write as _, process::ExitCode, thread, tim
 
 use crate::{
     admin::output::{Cell, Table},
+    cli::commands::{CLI, installed, json},
     node::{
         NodeError, NodeSettings,
         checks::{
@@ -62,14 +63,12 @@ pub(crate) struct Doctor {
 
 impl Doctor {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let Some(settings) =
-            crate::cli::commands::installed::readable_or(&self.settings).load_unchecked()?
-        else {
+        let Some(settings) = installed::readable_or(&self.settings).load_unchecked()? else {
             return Ok(ExitCode::SUCCESS);
         };
         let report = Report::of(&settings);
-        crate::cli::commands::CLI.print(&if self.json {
-            crate::cli::commands::json::table(&report.to_table())
+        CLI.print(&if self.json {
+            json::table(&report.to_table())
         } else {
             report.to_text()
         })?;

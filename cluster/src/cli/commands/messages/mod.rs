@@ -13,7 +13,7 @@ use std::{
     io::{self, IsTerminal as _},
 };
 
-use crate::node::NodeError;
+use crate::{cli::commands::CLI, node::NodeError};
 use clap::Args;
 pub(crate) use consume::Consume;
 pub(crate) use publish::Publish;
@@ -46,7 +46,7 @@ impl Hint {
             self.since_ns = is_waiting.then(|| self.since_ns.unwrap_or(now_ns));
             let is_due = self.since_ns.is_some_and(|it| now_ns - it >= 2_000_000_000);
             if let Some(text) = self.text.take_if(|_| is_due) {
-                crate::cli::commands::CLI.print_error(&text);
+                CLI.print_error(&text);
             }
         }
     }

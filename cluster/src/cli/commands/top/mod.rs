@@ -27,6 +27,7 @@ use taranis_transport::tools::{
 
 use crate::{
     cli::commands::{
+        CLI,
         errors::{duration, of_marks},
         stat::{DriverDirFlag, confirmed_sample, driver_dir, other_drivers, status_of},
     },
@@ -69,8 +70,8 @@ impl Top {
                     && !error.is_config_error()
                     && other_drivers(&error).is_empty() =>
             {
-                crate::cli::commands::CLI.print_error(&error.to_string());
-                crate::cli::commands::CLI.note("try: taranis top --aeron-dir DIR, with a directory that `node` or `dev` has printed");
+                CLI.print_error(&error.to_string());
+                CLI.note("try: taranis top --aeron-dir DIR, with a directory that `node` or `dev` has printed");
                 return Ok(ExitCode::FAILURE);
             }
             opened => opened?,
@@ -90,7 +91,7 @@ impl Top {
             thread::park_timeout(Duration::from_nanos(self.interval.0.unsigned_abs()));
         }
         let second = self.observe(confirmed_sample(&stat))?;
-        crate::cli::commands::CLI.print(&view.page(&self.picture(&stat, &first, &second)?))?;
+        CLI.print(&view.page(&self.picture(&stat, &first, &second)?))?;
         Ok(status_of(second.sample.life))
     }
 
