@@ -41,8 +41,6 @@ pub(crate) mod secret_ids;
 mod security;
 pub mod settings;
 pub(crate) mod simulated;
-#[cfg(feature = "cli")]
-mod stat;
 pub(crate) mod stopped_member;
 mod supervisor;
 mod wakers;
@@ -66,8 +64,6 @@ pub use settings::sections::section_rows;
 pub use settings::threading_mode::ThreadingMode;
 pub use settings::variables::{UnusedVariable, unused_variables};
 pub use settings::{NodeSettings, ProcessRole};
-#[cfg(feature = "cli")]
-pub(crate) use stat::StatView;
 pub use stopped_member::StoppedMember;
 pub use supervisor::{Supervisor, run_member};
 

@@ -11,7 +11,7 @@ use clap::Args;
 use taranis_runtime::config::system_environment;
 
 use crate::{
-    admin::output::OutputError,
+    admin::output::has_reader,
     node::{NodeError, NodeSettings},
     program::number,
     replay::{Event, EventKind, RecordedLog, Replay, text::describe},
@@ -59,12 +59,8 @@ impl ReplayFlags {
                 replay.position
             ),
         })??;
-        match printed.and_then(|()| out.flush()) {
-            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-                Err(OutputError::from(error).into())
-            }
-            _ => Ok(ExitCode::SUCCESS),
-        }
+        has_reader(printed.and_then(|()| out.flush()))?;
+        Ok(ExitCode::SUCCESS)
     }
 
     fn open(&self) -> Result<RecordedLog, NodeError> {

@@ -14,4 +14,4 @@ pub use figures::time;
 pub(crate) use progress::Progress;
 pub use table::{Cell, Table};
 pub use taranis_transport::tools::stat::grouped;
-pub use writing::{OutputError, write_and_flush};
+pub use writing::{OutputError, deliver, has_reader, write_and_flush};

@@ -12,11 +12,24 @@ pub struct OutputError(#[from] io::Error);
 /// # Errors
 /// [`OutputError`] for any other I/O error.
 pub fn write_and_flush(output: &mut dyn Write, text: &str) -> Result<(), OutputError> {
-    let written = output
-        .write_all(text.as_bytes())
-        .and_then(|()| output.flush());
+    deliver(output, text.as_bytes()).map(drop)
+}
+
+/// Writes and flushes `bytes`, and returns whether the output still [has a reader](has_reader).
+///
+/// # Errors
+/// As [`write_and_flush`].
+pub fn deliver(output: &mut dyn Write, bytes: &[u8]) -> Result<bool, OutputError> {
+    has_reader(output.write_all(bytes).and_then(|()| output.flush()))
+}
+
+/// Takes the result of a write. Returns `false` if the reader has closed the pipe, as `head` does.
+///
+/// # Errors
+/// As [`write_and_flush`].
+pub fn has_reader(written: io::Result<()>) -> Result<bool, OutputError> {
     match written {
-        Err(cause) if cause.kind() != io::ErrorKind::BrokenPipe => Err(OutputError(cause)),
-        _ => Ok(()),
+        Err(cause) if cause.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        written => written.map(|()| true).map_err(OutputError),
     }
 }

@@ -5,6 +5,7 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     process::ExitCode,
+    thread,
     time::Duration,
 };
 
@@ -22,7 +23,7 @@ use taranis_transport::{
 use crate::{
     admin::{
         local::OperatorError,
-        output::{Cell, Table},
+        output::{Cell, Table, deliver},
     },
     cli::commands::{
         CLI,
@@ -30,10 +31,12 @@ use crate::{
         json,
         member_files::quoted,
     },
-    node::{NodeError, StatView, metrics_of},
+    node::{NodeError, metrics_of},
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The escape sequence that clears the screen and moves the cursor to the top left.
+const CLEAR: &str = "\x1b[2J\x1b[H";
 
 /// Show the id, value and label of a driver's counters.
 #[derive(Debug, Args)]
@@ -163,19 +166,29 @@ impl ReportFlags {
         report: &dyn Fn(&stat::Stat, Sample) -> String,
     ) -> Result<ExitCode, NodeError> {
         if self.watch {
-            StatView::Every(INTERVAL).show(&mut io::stdout(), &|| {
-                let stat = self.place.open()?;
-                let sample = stat.sample(Now::read());
-                let end = dead_driver_message(sample.life).unwrap_or_default();
-                Ok(report(&stat, sample) + &end)
-            })?;
-            return Ok(ExitCode::SUCCESS);
+            return self.watch(report);
         }
         let stat = self.place.open()?;
         let sample = confirmed_sample(&stat);
         let life = sample.life;
         CLI.print(&report(&stat, sample))?;
         Ok(status_of(life))
+    }
+
+    /// Clears the screen and prints the report, until a signal stops the process or the output is closed.
+    fn watch(&self, report: &dyn Fn(&stat::Stat, Sample) -> String) -> Result<ExitCode, NodeError> {
+        loop {
+            let stat = self.place.open()?;
+            let sample = stat.sample(Now::read());
+            let end = dead_driver_message(sample.life).unwrap_or_default();
+            let screen = format!("{CLEAR}{}{end}", report(&stat, sample));
+            // The CnC file must not stay mapped, because its driver may exit.
+            drop(stat);
+            if !deliver(&mut io::stdout(), screen.as_bytes())? {
+                return Ok(ExitCode::SUCCESS);
+            }
+            thread::park_timeout(INTERVAL);
+        }
     }
 }
 

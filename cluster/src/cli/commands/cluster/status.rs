@@ -1,7 +1,7 @@
 //! The `taranis cluster status` command, which shows all members from any machine.
 
 use std::{
-    io::{self, IsTerminal as _, Write as _},
+    io::{self, IsTerminal as _},
     process::ExitCode,
     time::Duration,
 };
@@ -13,7 +13,7 @@ use super::remote::RemoteFlags;
 use crate::{
     admin::{
         local::OperatorError,
-        output::{Cell, OutputError},
+        output::{Cell, deliver},
     },
     cli::{
         commands::{CLI, json},
@@ -89,12 +89,8 @@ impl Status {
         let mut lines_shown = 0;
         loop {
             let update = self.update(&status, output.is_terminal(), &mut lines_shown);
-            match output
-                .write_all(update.as_bytes())
-                .and_then(|()| output.flush())
-            {
-                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
-                written => written.map_err(OutputError::from)?,
+            if !deliver(&mut output, update.as_bytes())? {
+                return Ok(());
             }
             status = remote.status_after(WATCH_INTERVAL)?;
         }

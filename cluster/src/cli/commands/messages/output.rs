@@ -4,7 +4,7 @@
 use std::io::{self, IsTerminal as _, Write as _};
 
 use super::Format;
-use crate::{admin::output::OutputError, node::NodeError};
+use crate::{admin::output::deliver, node::NodeError};
 
 /// A buffer of formatted messages for standard output.
 pub(super) struct Output {
@@ -43,14 +43,9 @@ impl Output {
 
     /// Writes the buffer. Returns `false` if the reader has closed the pipe, as `head` does.
     pub(super) fn flush(&mut self) -> Result<bool, NodeError> {
-        let mut output = io::stdout().lock();
-        let written = output.write_all(&self.buffer).and_then(|()| output.flush());
+        let has_reader = deliver(&mut io::stdout().lock(), &self.buffer);
         self.buffer.clear();
-        match written {
-            Ok(()) => Ok(true),
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
-            Err(error) => Err(OutputError::from(error).into()),
-        }
+        Ok(has_reader?)
     }
 }
 
