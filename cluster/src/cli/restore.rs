@@ -41,7 +41,10 @@ use crate::{
         codecs::ClusterTimeUnit,
         identity::{Claim, Identity},
     },
-    node::{NodeError, NodeSettings, archive_client, stopped_member::draw},
+    node::{
+        NodeError, NodeSettings, archive_client, checks::file_systems::existing,
+        stopped_member::draw,
+    },
     replay::recorded::{Event, EventKind, RecordedLog, ReplayError, snapshot::time_unit_of},
     service::mark_name,
     storage::{
@@ -109,13 +112,6 @@ fn refused(why: String) -> NodeError {
     OperatorError::Refused { why }.into()
 }
 
-fn unreadable(error: ReplayError) -> NodeError {
-    match error {
-        ReplayError::Files(error) => error.into(),
-        error => OperatorError::Recorded(error.into()).into(),
-    }
-}
-
 impl<'a> Restore<'a> {
     /// Finds the last entry to keep in the directories that `settings` names.
     ///
@@ -132,7 +128,7 @@ impl<'a> Restore<'a> {
         // This refuses directories of different clusters or members.
         IdentityFiles::open(&OsDisk, cluster_dir, Some(archive_dir))
             .map_err(OperatorError::from)?;
-        let log = RecordedLog::open(cluster_dir, archive_dir).map_err(unreadable)?;
+        let log = RecordedLog::open(cluster_dir, archive_dir)?;
         let mut entries = entries_in(cluster_dir)?;
         let usable = entries.iter().filter(|it| {
             it.is_valid_snapshot()
@@ -143,7 +139,7 @@ impl<'a> Restore<'a> {
         let snapshot = usable.map(|it| (it.log_position, it.timestamp)).max();
         let log = match snapshot {
             Some((position, _)) => log.with_snapshot(position),
-            None => log.ensure_kept(0).map(|()| log).map_err(unreadable)?,
+            None => log.ensure_kept(0).map(|()| log)?,
         };
         let cut = Cut::find(&log, snapshot.unwrap_or_default(), point)?;
         let dropped_recordings = offline_edits::end_at(&mut entries, cut.end);
@@ -262,16 +258,11 @@ impl<'a> Restore<'a> {
 
     fn check_target(&self) -> Result<(), NodeError> {
         let into = self.into;
-        let absolute = |path: &Path| {
-            let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-            let real = path.ancestors().find_map(|it| it.canonicalize().ok());
-            real.unwrap_or(path)
-        };
         let sources = [
             &self.settings.cluster.context.dir,
             &self.settings.archive.storage.dir,
         ];
-        let is_inside = |source: &&PathBuf| absolute(into).starts_with(absolute(source));
+        let is_inside = |source: &&PathBuf| existing(into).starts_with(existing(source));
         let fault = if sources.iter().any(is_inside) {
             "lies inside the source"
         } else if fs::read_dir(into).is_ok_and(|mut it| it.next().is_some()) {
@@ -309,8 +300,8 @@ impl<'a> Restore<'a> {
             identity_files::write_in(&mut OsDisk, dir, claim, owner)
                 .map_err(OperatorError::from)?;
         }
-        let restored = RecordedLog::open(&cluster_dir, &archive_dir).map_err(unreadable)?;
-        match restored.verify().map_err(unreadable)? {
+        let restored = RecordedLog::open(&cluster_dir, &archive_dir)?;
+        match restored.verify()? {
             end if end == self.cut.end => Ok(()),
             end => Err(refused(format!(
                 "the copy of the log ends at position {end}; expected {}. Stop the source's node, \
@@ -369,7 +360,7 @@ impl Cut {
         point: RestorePoint,
     ) -> Result<Self, NodeError> {
         let whole = log.clone().with_uncommitted();
-        let mut events = whole.events().map_err(unreadable)?;
+        let mut events = whole.events()?;
         let mut cut = Self {
             end,
             end_time,
@@ -390,7 +381,7 @@ impl Cut {
                 Ok(None) => break false,
                 Err(ReplayError::Files(error)) => return Err(error.into()),
                 Err(_) if cut.entries > 0 || !point.keeps(cut.end + 1, i64::MIN) => break true,
-                Err(error) => return Err(unreadable(error)),
+                Err(error) => return Err(error.into()),
             }
         };
         cut.snapshots = log.snapshots().iter().filter(|it| **it > cut.end).count() as i64;

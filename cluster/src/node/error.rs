@@ -136,6 +136,11 @@ impl NodeError {
         Self::System { what, cause }
     }
 
+    pub(crate) fn fault(by: impl Into<String>, why: impl Into<String>) -> Self {
+        let (by, why) = (by.into(), why.into());
+        Self::Fault { by, why }
+    }
+
     /// Fails with all `faults`, if there are any.
     pub(super) fn refuse_any(faults: Vec<ConfigError>) -> Result<(), Self> {
         if faults.is_empty() {

@@ -195,10 +195,7 @@ impl Invoked {
     /// cannot be removed.
     pub fn wait(mut self) -> Result<HaltReason, NodeError> {
         self.member.leave_loop();
-        let failed = |error: WrongThread| NodeError::Fault {
-            by: "invoker".to_owned(),
-            why: error.to_string(),
-        };
+        let failed = |error: WrongThread| NodeError::fault("invoker", error.to_string());
         while let CycleStatus::Worked(work) = self.cycle().map_err(failed)? {
             if work == 0 {
                 self.park(PARK_NS).map_err(failed)?;

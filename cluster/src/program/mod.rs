@@ -162,10 +162,7 @@ impl<'a, S: ClusteredService + 'static, F: FnMut() -> S> Program<'a, F> {
 fn failed(part: &str, error: ServiceError) -> NodeError {
     match error.downcast() {
         Ok(own) => *own,
-        Err(other) => NodeError::Fault {
-            by: format!("the program's {part}"),
-            why: other.to_string(),
-        },
+        Err(other) => NodeError::fault(format!("the program's {part}"), other.to_string()),
     }
 }
 

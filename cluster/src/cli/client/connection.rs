@@ -51,10 +51,8 @@ impl Connection {
         let mut context =
             Context::from_env(system_environment).map_err(|error| refused(error.to_string()))?;
         // The agent's handlers also let a second signal end a command that is blocked in a write.
-        let signals = SignalAgent::new(Halt::new()).map_err(|cause| NodeError::System {
-            what: "signal handlers".to_owned(),
-            cause,
-        })?;
+        let signals = SignalAgent::new(Halt::new())
+            .map_err(|cause| NodeError::system("signal handlers", cause))?;
         let is_running = if is_shared {
             has_driver
         } else {
@@ -103,10 +101,8 @@ impl Connection {
     /// Pauses unless there was work, and fails if the driver is gone.
     pub(crate) fn pause(&mut self, work: usize) -> Result<(), NodeError> {
         if work == 0 && self.client.aeron().is_closed() {
-            return Err(NodeError::Fault {
-                by: "media driver".to_owned(),
-                why: "it has stopped, or has timed this client out".to_owned(),
-            });
+            let why = "it has stopped, or has timed this client out";
+            return Err(NodeError::fault("media driver", why));
         }
         self.idle.pause(work);
         Ok(())
@@ -115,10 +111,7 @@ impl Connection {
     /// Fails after a signal. It is for callers that have work left undone.
     pub fn check_signals(&self) -> Result<(), NodeError> {
         self.signals.raised().map_or(Ok(()), |signal| {
-            Err(NodeError::Fault {
-                by: "interrupted".to_owned(),
-                why: signal.to_owned(),
-            })
+            Err(NodeError::fault("interrupted", signal))
         })
     }
 

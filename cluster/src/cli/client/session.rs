@@ -155,10 +155,7 @@ impl SessionPlan<'_> {
 
     /// Returns an error that names the cluster.
     pub(crate) fn fault(&self, why: impl Display) -> NodeError {
-        NodeError::Fault {
-            by: self.name.trim_end().to_owned(),
-            why: why.to_string(),
-        }
+        NodeError::fault(self.name.trim_end(), why.to_string())
     }
 
     /// Opens a session. It tries again after an attempt's timeout, because a request for a session

@@ -10,7 +10,6 @@ use clap::Args;
 use taranis_runtime::{
     clock::Now,
     config::{Nanos, Setting},
-    io::permissions::explain,
     mem::{
         RegionMapper,
         error_log::ErrorLogReader,
@@ -26,6 +25,7 @@ use crate::{
     },
     cli::commands::{
         CLI, json,
+        member_files::system,
         stat::{DriverDirFlag, has},
     },
     node::NodeError,
@@ -96,14 +96,10 @@ pub(crate) fn duration(text: &str) -> Result<Nanos, &'static str> {
 /// Returns the errors in the mark files of archives, consensus modules, services and backups. Each
 /// is prefixed with the name of its file.
 pub(crate) fn of_marks(dirs: &[PathBuf]) -> Result<Vec<DistinctError>, NodeError> {
-    let failed = |path: &Path, cause| NodeError::System {
-        what: path.display().to_string(),
-        cause: explain(path, cause),
-    };
     let mut errors = Vec::new();
     for dir in dirs {
-        for name in marks_in(dir).map_err(|cause| failed(dir, cause))? {
-            errors.extend(of_mark(dir, &name).map_err(|cause| failed(&dir.join(&name), cause))?);
+        for name in marks_in(dir).map_err(system(dir))? {
+            errors.extend(of_mark(dir, &name).map_err(system(&dir.join(&name)))?);
         }
     }
     Ok(errors)

@@ -102,10 +102,7 @@ impl New {
 /// Returns a new random key.
 pub(crate) fn generate(name: &str, groups: &str) -> Result<PrivateKey, NodeError> {
     PrivateKey::generate(name, groups, &OsSecrets::new()).map_err(|error| match error {
-        KeyError::Io(cause) => NodeError::System {
-            what: "getrandom".to_owned(),
-            cause,
-        },
+        KeyError::Io(cause) => NodeError::system("getrandom", cause),
         other => refused(other.to_string()),
     })
 }

@@ -41,10 +41,7 @@ pub(crate) struct Log {
 
 impl Log {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let failed = |cause| NodeError::System {
-            what: self.file.display().to_string(),
-            cause,
-        };
+        let failed = |cause| NodeError::system(self.file.display().to_string(), cause);
         let log = LogFile::open(&self.file).map_err(failed)?;
         let frames = log
             .frames(self.from, self.frames + 1, self.bytes)

@@ -39,9 +39,8 @@ impl Loss {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         let dir = driver_dir(self.place.dir.clone())?;
         let read = loss_report::read(&RegionMapper::of_files_to_read(), &dir);
-        let mut entries = read.map_err(|cause| NodeError::System {
-            what: dir.join(LOSS_REPORT_FILE).display().to_string(),
-            cause,
+        let mut entries = read.map_err(|cause| {
+            NodeError::system(dir.join(LOSS_REPORT_FILE).display().to_string(), cause)
         })?;
         entries.retain(|entry| self.wants(entry));
         let text = if self.json {

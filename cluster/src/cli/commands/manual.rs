@@ -5,11 +5,10 @@ use std::{fs, path::PathBuf, process::ExitCode};
 
 use clap::{Args, CommandFactory as _};
 use clap_complete::Shell;
-use taranis_runtime::io::permissions::explain;
 
 use crate::{
     admin::output::OutputError,
-    cli::commands::{CLI, Command},
+    cli::commands::{CLI, Command, member_files::system},
     node::NodeError,
 };
 
@@ -46,9 +45,7 @@ impl Man {
         if let Some(dir) = self.into {
             let written =
                 fs::create_dir_all(&dir).and_then(|()| clap_mangen::generate_to(command, &dir));
-            let what = dir.display().to_string();
-            let written = written.map_err(|cause| explain(&dir, cause));
-            written.map_err(|cause| NodeError::System { what, cause })?;
+            written.map_err(system(&dir))?;
         } else {
             let mut page = Vec::new();
             clap_mangen::Man::new(command)

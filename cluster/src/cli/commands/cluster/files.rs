@@ -92,10 +92,8 @@ impl Files {
         let dir = &settings.cluster.context.dir;
         if self.dir.is_none() && self.config.is_empty() && matches!(dir.try_exists(), Ok(false)) {
             let text = "no such directory; expected the node's --config or --cluster-dir";
-            return Err(NodeError::System {
-                what: dir.display().to_string(),
-                cause: io::Error::new(io::ErrorKind::NotFound, text),
-            });
+            let cause = io::Error::new(io::ErrorKind::NotFound, text);
+            return Err(NodeError::system(dir.display().to_string(), cause));
         }
         Ok(settings)
     }

@@ -17,7 +17,7 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use super::files::WithArchive;
 use crate::{
     admin::{
-        local::OperatorError,
+        local::error::of_file,
         output::{Cell, OutputError},
     },
     cli::{
@@ -228,21 +228,12 @@ impl Time {
 }
 
 /// The reason why a command ends early.
+#[derive(Debug, thiserror::Error)]
 enum Failure {
-    Log(ReplayError),
-    Output(io::Error),
-}
-
-impl From<ReplayError> for Failure {
-    fn from(error: ReplayError) -> Self {
-        Self::Log(error)
-    }
-}
-
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Self {
-        Self::Output(error)
-    }
+    #[error(transparent)]
+    Log(#[from] ReplayError),
+    #[error(transparent)]
+    Output(#[from] io::Error),
 }
 
 fn open(node: &WithArchive) -> Result<RecordedLog, NodeError> {
@@ -383,13 +374,7 @@ impl ShowSnapshot {
         if let Some(path) = &self.extract {
             extract(&log, path).map_err(|failure| match failure {
                 Failure::Log(error) => NodeError::from(error),
-                Failure::Output(cause) => {
-                    let (path, cause) = (
-                        path.clone(),
-                        taranis_runtime::io::permissions::explain(path, cause).into(),
-                    );
-                    OperatorError::File { path, cause }.into()
-                }
+                Failure::Output(cause) => of_file(path)(cause).into(),
             })?;
         }
         show(&table, self.node.is_json())

@@ -21,7 +21,7 @@ use crate::{
     },
     node::{
         Flag, Member, Members, NodeError, NodeSettings,
-        checks::listeners::host_of,
+        checks::listeners::{host_of, own_member},
         settings::config_dir::{CONFIG_DIR, settings_file},
     },
 };
@@ -89,14 +89,9 @@ fn read(path: &Path, flags: &[Flag]) -> Result<NodeSettings, NodeError> {
     NodeSettings::read(&[path.to_owned()], |_| None, flags)
 }
 
-fn own_entry(settings: &NodeSettings) -> Option<&Member> {
-    let context = &settings.cluster.context;
-    context.members.as_ref()?.get(context.member_id)
-}
-
 /// Returns whether a file holds the settings of `member`.
 pub(super) fn describes(path: &Path, member: &Member) -> bool {
-    read(path, &[]).is_ok_and(|settings| own_entry(&settings) == Some(member))
+    read(path, &[]).is_ok_and(|settings| own_member(&settings) == Some(member))
 }
 
 /// Returns the settings in which a new node must differ from the other members.
@@ -132,7 +127,7 @@ impl<'a> NewNode<'a> {
         config_dir: Option<&Path>,
     ) -> Result<Self, NodeError> {
         let (original, id, shown) = (read(path, &[])?, member.id, path.display());
-        let model = own_entry(&original).cloned().ok_or_else(|| {
+        let model = own_member(&original).cloned().ok_or_else(|| {
             refused(format!(
                 "--like {shown}: cluster.members has no entry for cluster.member_id; expected the \
                  settings of a member"

@@ -84,10 +84,8 @@ impl RemoteFlags {
         let given = self.cluster.credentials(CREDENTIALS_VARIABLE)?;
         context.credentials = given.map_or_else(credentials_of_variable, Ok)?;
         // A signal must not end the process before the driver's directory is deleted.
-        let signals = Signals::take_over().map_err(|cause| NodeError::System {
-            what: "signal handlers".to_owned(),
-            cause,
-        })?;
+        let signals =
+            Signals::take_over().map_err(|cause| NodeError::system("signal handlers", cause))?;
         Remote::connect(context, signals)
     }
 

@@ -23,7 +23,10 @@ use taranis_transport::tools::{date, errors, printable, stat::Stat};
 
 use crate::{
     admin::local::recording_log,
-    cli::commands::{CLI, doctor, errors::of_marks, health, installed, stat::confirmed_sample},
+    cli::commands::{
+        CLI, doctor, errors::of_marks, health, installed, member_files::system,
+        stat::confirmed_sample,
+    },
     node::{NodeError, NodeSettings, secret_ids::hide_session_ids},
     program::settings::SettingsFlags,
 };
@@ -79,10 +82,7 @@ impl DebugBundle {
             *text = printable::lines(&secrets.mask(text));
         }
         let written = pack(&folder, &files, now_ms).and_then(|bytes| create(&path, &bytes));
-        written.map_err(|cause| NodeError::System {
-            what: path.display().to_string(),
-            cause: taranis_runtime::io::permissions::explain(&path, cause),
-        })?;
+        written.map_err(system(&path))?;
         CLI.print_error(&missing);
         CLI.print(&format!("{}\n", path.display()))?;
         Ok(ExitCode::SUCCESS)

@@ -66,10 +66,7 @@ impl Input {
                 }
             }
         });
-        started.map_err(|cause| NodeError::System {
-            what: "thread input".to_owned(),
-            cause,
-        })?;
+        started.map_err(|cause| NodeError::system("thread input", cause))?;
         Ok(Self::Reader(receiver))
     }
 
@@ -78,10 +75,7 @@ impl Input {
             Self::Arguments(messages) => Ok(messages.next().map_or(Next::End, Next::Message)),
             Self::Reader(receiver) => match receiver.try_recv() {
                 Ok(Ok(message)) => Ok(Next::Message(message)),
-                Ok(Err(why)) => Err(NodeError::Fault {
-                    by: "standard input".to_owned(),
-                    why,
-                }),
+                Ok(Err(why)) => Err(NodeError::fault("standard input", why)),
                 Err(TryRecvError::Empty) => Ok(Next::NotYet),
                 Err(TryRecvError::Disconnected) => Ok(Next::End),
             },

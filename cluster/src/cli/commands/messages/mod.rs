@@ -92,9 +92,7 @@ impl Stream {
 
     /// Returns an error that names the stream.
     fn fault(&self, why: impl Display) -> NodeError {
-        NodeError::Fault {
-            by: format!("stream {} of {}", self.stream, self.channel),
-            why: why.to_string(),
-        }
+        let stream = format!("stream {} of {}", self.stream, self.channel);
+        NodeError::fault(stream, why.to_string())
     }
 }

@@ -82,9 +82,8 @@ impl Top {
             let picture = self.picture(&stat, &first, &first)?;
             // Unmap the CnC file, or its memory would stay allocated after the driver exits.
             drop(stat);
-            let what = "terminal".to_owned();
             self.watch(view, picture, first)
-                .map_err(|cause| NodeError::System { what, cause })?;
+                .map_err(|cause| NodeError::system("terminal", cause))?;
             return Ok(ExitCode::SUCCESS);
         }
         if first.sample.life == Life::Alive {

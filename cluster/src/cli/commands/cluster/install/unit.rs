@@ -164,8 +164,5 @@ fn run(program: &str, arguments: &[&str]) -> Result<String, NodeError> {
         true => Ok(text(&done.stdout)),
         false => Err(io::Error::other(text(&done.stderr))),
     });
-    output.map_err(|cause| NodeError::System {
-        what: format!("`{program} {}`", arguments.join(" ")),
-        cause,
-    })
+    output.map_err(|cause| NodeError::system(format!("`{program} {}`", arguments.join(" ")), cause))
 }
