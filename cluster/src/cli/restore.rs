@@ -34,7 +34,7 @@ use crate::{
             error::{OperatorError, of_file},
             files::{entries_in, mark_at},
         },
-        output::{Cell, Table},
+        output::Table,
     },
     archive_ops::deletion::{Deletion, Reason},
     consensus::{
@@ -204,29 +204,14 @@ impl<'a> Restore<'a> {
 
     /// Returns the same as a table of plain values, for programs.
     pub fn to_table(&self) -> Table {
-        let Cut {
-            end,
-            entries,
-            messages,
-            snapshots,
-            end_time,
-            packed,
-            ..
-        } = self.cut;
-        let mut table = Table::new(&[
-            "end_position",
-            "dropped_entries",
-            "dropped_messages",
-            "dropped_snapshots",
-            "end_time",
-            "dropped_with_pack",
-        ]);
-        table.add(
-            [end, entries, messages, snapshots, end_time, packed]
-                .map(Cell::Number)
-                .to_vec(),
-        );
-        table
+        Table::of_row([
+            ("end_position", self.cut.end.into()),
+            ("dropped_entries", self.cut.entries.into()),
+            ("dropped_messages", self.cut.messages.into()),
+            ("dropped_snapshots", self.cut.snapshots.into()),
+            ("end_time", self.cut.end_time.into()),
+            ("dropped_with_pack", self.cut.packed.into()),
+        ])
     }
 
     /// Writes the directories `cluster` and `archive`, and returns a description.

@@ -11,20 +11,12 @@ use crate::admin::{
         OperatorError, View,
         integrity::{Integrity, NO_CHECKSUMS},
     },
-    output::{Cell, Progress, Table},
+    output::{Progress, Table},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a repair may take after the end of the scrub, and how long a node may be silent.
 const GRACE: Duration = Duration::from_secs(10);
-const HEADS: [&str; 6] = [
-    "id",
-    "found_bytes",
-    "repaired_bytes",
-    "damaged_bytes",
-    "result",
-    "detail",
-];
 
 /// The requested scrub of one node.
 pub(super) struct PendingScrub {
@@ -76,21 +68,17 @@ impl PendingScrub {
 
 /// Returns a row for each scrub, and whether all have ended and left no damage.
 pub(super) fn results(scrubs: impl IntoIterator<Item = PendingScrub>) -> (Table, bool) {
-    let (mut table, mut are_sound) = (Table::new(&HEADS), true);
-    let number = |number: Option<i64>| number.map_or(Cell::Nothing, Cell::Number);
-    for scrub in scrubs {
-        let (word, detail) = scrub.result.unwrap_or_default();
-        are_sound &= word == "ok";
-        table.add(vec![
-            number(scrub.member_id.map(i64::from)),
-            number(scrub.latest.map(|it| it.found)),
-            number(scrub.latest.map(|it| it.repaired)),
-            number(scrub.latest.map(|it| it.damaged)),
-            Cell::Text(word.to_owned()),
-            Cell::Text(detail),
-        ]);
-    }
-    (table, are_sound)
+    let scrubs: Vec<_> = scrubs.into_iter().collect();
+    let result = |it: &PendingScrub| it.result.clone().unwrap_or_default();
+    let table = Table::of(&scrubs)
+        .column("id", |it| it.member_id)
+        .column("found_bytes", |it| Some(it.latest?.found))
+        .column("repaired_bytes", |it| Some(it.latest?.repaired))
+        .column("damaged_bytes", |it| Some(it.latest?.damaged))
+        .column("result", |it| result(it).0)
+        .column("detail", |it| result(it).1)
+        .build();
+    (table, scrubs.iter().all(|it| result(it).0 == "ok"))
 }
 
 /// Scrubs the archive of the member or backup on a driver. Returns the result, and whether the

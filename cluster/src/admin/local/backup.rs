@@ -10,15 +10,6 @@ use crate::{
     backup::{BACKUP_LAG, BackupState},
 };
 
-const HEADS: [&str; 6] = [
-    "state",
-    "log_position",
-    "snapshots",
-    "errors",
-    "next_query_ms",
-    "lag",
-];
-
 /// A view of a Taranis or Aeron cluster backup through its driver's counters.
 #[derive(Debug)]
 pub struct Backup {
@@ -59,18 +50,15 @@ impl Backup {
     /// for newer snapshots, in milliseconds since the Unix epoch. `lag` is the number of committed bytes
     /// that the backup lacks, or 0 while it keeps up.
     pub fn describe(&self) -> Table {
-        let mut table = Table::new(&HEADS);
         let state = name_among(&BackupState::NAMES, self.view.state());
-        let numbers = [
-            type_id::BACKUP_LIVE_LOG_POSITION,
-            type_id::BACKUP_SNAPSHOT_RETRIEVE_COUNT,
-            type_id::BACKUP_ERRORS,
-            type_id::BACKUP_QUERY_DEADLINE,
-            BACKUP_LAG,
-        ];
-        let numbers = numbers.map(|type_id| Cell::Number(self.view.value(type_id)));
-        let name = Cell::Text(state.to_owned());
-        table.add([name].into_iter().chain(numbers).collect());
-        table
+        let value = |type_id| Cell::Number(self.view.value(type_id));
+        Table::of_row([
+            ("state", state.into()),
+            ("log_position", value(type_id::BACKUP_LIVE_LOG_POSITION)),
+            ("snapshots", value(type_id::BACKUP_SNAPSHOT_RETRIEVE_COUNT)),
+            ("errors", value(type_id::BACKUP_ERRORS)),
+            ("next_query_ms", value(type_id::BACKUP_QUERY_DEADLINE)),
+            ("lag", value(BACKUP_LAG)),
+        ])
     }
 }

@@ -14,7 +14,7 @@ use taranis_runtime::{
 
 use super::error::{OperatorError, of_file};
 use crate::{
-    admin::output::{Cell, Table},
+    admin::output::Table,
     storage::recording_log::{
         copy,
         layout::{self, Entry, Kind},
@@ -24,27 +24,22 @@ use crate::{
 /// The name of a consensus module's mark file, without the extension.
 pub(crate) const MODULE_MARK: &str = "cluster-mark";
 
-const HEADS: [&str; 9] = [
-    "type",
-    "valid",
-    "recording_id",
-    "leadership_term_id",
-    "term_base_log_position",
-    "log_position",
-    "timestamp",
-    "service_id",
-    "archive_endpoint",
-];
-
 /// Returns the entries of `recording.log` in file order. It does not modify the file.
 ///
 /// # Errors
 /// [`OperatorError::File`] if the file cannot be read or is corrupt.
 pub fn recording_log(cluster_dir: &Path) -> Result<Table, OperatorError> {
-    let entries = entries_in(cluster_dir)?;
-    let mut table = Table::new(&HEADS);
-    entries.iter().for_each(|entry| table.add(row(entry)));
-    Ok(table)
+    Ok(Table::of(&entries_in(cluster_dir)?)
+        .column("type", |it| type_and_endpoint(it).0)
+        .column("valid", |it| it.is_valid)
+        .column("recording_id", |it| it.recording_id)
+        .column("leadership_term_id", |it| it.leadership_term_id)
+        .column("term_base_log_position", |it| it.term_base_log_position)
+        .column("log_position", |it| it.log_position)
+        .column("timestamp", |it| it.timestamp)
+        .column("service_id", |it| it.service_id)
+        .column("archive_endpoint", |it| type_and_endpoint(it).1)
+        .build())
 }
 
 pub(crate) fn entries_in(cluster_dir: &Path) -> Result<Vec<Entry>, OperatorError> {
@@ -81,21 +76,10 @@ pub(crate) fn mark_at(dir: &Path, name: &str) -> Result<Option<MarkFileReader>, 
     }
 }
 
-fn row(entry: &Entry) -> Vec<Cell> {
-    let (kind, endpoint) = match &entry.kind {
+fn type_and_endpoint(entry: &Entry) -> (&'static str, &str) {
+    match &entry.kind {
         Kind::Term => ("TERM", ""),
         Kind::Snapshot => ("SNAPSHOT", ""),
-        Kind::StandbySnapshot { endpoint } => ("STANDBY_SNAPSHOT", &**endpoint),
-    };
-    vec![
-        Cell::Text(kind.to_owned()),
-        Cell::Is(entry.is_valid),
-        Cell::Number(entry.recording_id),
-        Cell::Number(entry.leadership_term_id),
-        Cell::Number(entry.term_base_log_position),
-        Cell::Number(entry.log_position),
-        Cell::Number(entry.timestamp),
-        Cell::Number(entry.service_id.into()),
-        Cell::Text(endpoint.to_owned()),
-    ]
+        Kind::StandbySnapshot { endpoint } => ("STANDBY_SNAPSHOT", endpoint),
+    }
 }

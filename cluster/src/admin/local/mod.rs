@@ -184,29 +184,17 @@ impl Member {
     /// processes.
     pub fn describe(&self) -> Table {
         let view = &self.view;
-        let mut table = Table::new(&[
-            "role",
-            "state",
-            "election",
-            "leadership_term_id",
-            "commit_position",
-            "snapshots",
-            "errors",
-            "services",
-        ]);
-        let text = |text: &str| Cell::Text(text.to_owned());
         let election = election_of(view.election());
-        table.add(vec![
-            text(view.role_name()),
-            text(state_name(view.state())),
-            text(election.map_or("unknown", Code::name)),
-            Cell::Number(view.term()),
-            Cell::Number(view.commit_position()),
-            Cell::Number(view.snapshots()),
-            Cell::Number(view.errors()),
-            Cell::Rows(view.services()),
-        ]);
-        table
+        Table::of_row([
+            ("role", view.role_name().into()),
+            ("state", state_name(view.state()).into()),
+            ("election", election.map_or("unknown", Code::name).into()),
+            ("leadership_term_id", view.term().into()),
+            ("commit_position", view.commit_position().into()),
+            ("snapshots", view.snapshots().into()),
+            ("errors", view.errors().into()),
+            ("services", Cell::Rows(view.services())),
+        ])
     }
 
     /// Sends an admin command to this member, which must be the leader, and waits up to `timeout`

@@ -184,86 +184,51 @@ pub fn recovery_plan(
     let plan = Plan::read(cluster_dir, archive_dir, services)?;
     let (log, snapshot) = (plan.log.as_ref(), plan.snapshot.as_ref());
     let from = snapshot.map_or(0, |set| set.at.log_position);
-    let mut table = Table::new(&[
-        "can_start",
-        "last_leadership_term_id",
-        "last_term_base_log_position",
-        "appended_log_position",
-        "snapshots",
-        "log",
-        "log_end_position",
-        "known_commit_position",
-        "roster",
-    ]);
-    table.add(vec![
-        Cell::Is(plan.can_start),
-        Cell::Number(plan.last_term),
-        Cell::Number(plan.last_term_base),
-        Cell::Number(log.map_or(0, |log| log.stop.map_or(-1, |stop| stop.position))),
-        Cell::Rows(parts(snapshot)),
-        Cell::Rows(replayed(
-            log,
-            from.max(log.map_or(0, |it| it.start_position)),
-        )),
-        Cell::Number(plan.log_end),
-        Cell::Number(plan.node_state.commit),
-        Cell::Rows(members(plan.stored.as_ref().and_then(Stored::roster))),
-    ]);
-    Ok(table)
+    let from = from.max(log.map_or(0, |it| it.start_position));
+    let roster = plan.stored.as_ref().and_then(Stored::roster);
+    Ok(Table::of_row([
+        ("can_start", plan.can_start.into()),
+        ("last_leadership_term_id", plan.last_term.into()),
+        ("last_term_base_log_position", plan.last_term_base.into()),
+        ("appended_log_position", log.map_or(0, stop_position).into()),
+        ("snapshots", Cell::Rows(parts(snapshot))),
+        ("log", Cell::Rows(replayed(plan.log.as_slice(), from))),
+        ("log_end_position", plan.log_end.into()),
+        ("known_commit_position", plan.node_state.commit.into()),
+        ("roster", Cell::Rows(members(roster))),
+    ]))
+}
+
+fn stop_position(log: &Recording) -> i64 {
+    log.stop.map_or(-1, |stop| stop.position)
 }
 
 fn members(roster: Option<&Roster>) -> Table {
-    let mut table = Table::new(&["identity", "version", "id", "votes", "wanted", "member"]);
-    if let Some(roster) = roster {
-        for entry in &roster.entries {
-            table.add(vec![
-                Cell::Text(roster.identity.to_string()),
-                Cell::Number(roster.stamp.version.into()),
-                Cell::Number(entry.id().into()),
-                Cell::Is(entry.is_voter),
-                Cell::Text(entry.wanted.name().to_owned()),
-                Cell::Text(entry.member.show()),
-            ]);
-        }
-    }
-    table
+    Table::of(roster.map_or(&[][..], |it| &it.entries))
+        .column("identity", |_| roster.map(|it| it.identity.to_string()))
+        .column("version", |_| roster.map(|it| i64::from(it.stamp.version)))
+        .column("id", |it| it.id())
+        .column("votes", |it| it.is_voter)
+        .column("wanted", |it| it.wanted.name())
+        .column("member", |it| it.member.show())
+        .build()
 }
 
 fn parts(snapshot: Option<&SnapshotSet>) -> Table {
-    let mut table = Table::new(&[
-        "service_id",
-        "recording_id",
-        "leadership_term_id",
-        "log_position",
-    ]);
-    if let Some(SnapshotSet { at, parts }) = snapshot {
-        for part in parts {
-            let row = [
-                part.service_id.into(),
-                part.recording_id,
-                at.leadership_term_id,
-                at.log_position,
-            ];
-            table.add(row.map(Cell::Number).to_vec());
-        }
-    }
-    table
+    let at = snapshot.map(|it| &it.at);
+    Table::of(snapshot.map_or(&[][..], |it| &it.parts))
+        .column("service_id", |it| it.service_id)
+        .column("recording_id", |it| it.recording_id)
+        .column("leadership_term_id", |_| at.map(|it| it.leadership_term_id))
+        .column("log_position", |_| at.map(|it| it.log_position))
+        .build()
 }
 
-fn replayed(log: Option<&Recording>, from: i64) -> Table {
-    let mut table = Table::new(&[
-        "recording_id",
-        "start_position",
-        "stop_position",
-        "mtu_length",
-    ]);
-    if let Some(log) = log {
-        let stop = log.stop.map_or(-1, |stop| stop.position);
-        table.add(
-            [log.id, from, stop, log.mtu_length.into()]
-                .map(Cell::Number)
-                .to_vec(),
-        );
-    }
-    table
+fn replayed(log: &[Recording], from: i64) -> Table {
+    Table::of(log)
+        .column("recording_id", |it| it.id)
+        .column("start_position", |_| from)
+        .column("stop_position", stop_position)
+        .column("mtu_length", |it| it.mtu_length)
+        .build()
 }

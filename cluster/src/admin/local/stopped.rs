@@ -78,7 +78,7 @@ impl StoppedNode {
     /// `recording.log` cannot be replaced.
     pub fn invalidate_latest_snapshot(mut self) -> Result<Table, OperatorError> {
         let position = offline_edits::invalidate_latest(&mut self.entries);
-        self.write(&["changed", "invalidated"], &[self.found(position)?])
+        self.write("invalidated", &[self.found(position)?])
     }
 
     /// Makes the node begin a new log from the state in its latest snapshot. All later log entries
@@ -89,7 +89,7 @@ impl StoppedNode {
     /// `recording.log` cannot be replaced.
     pub fn seed_from_snapshot(mut self) -> Result<Table, OperatorError> {
         let position = offline_edits::seed(&mut self.entries);
-        self.write(&["changed", "seeds"], &[self.found(position)?])
+        self.write("seeds", &[self.found(position)?])
     }
 
     /// Makes the node accept its next replay of the log as the history, as long as its state agrees
@@ -111,9 +111,7 @@ impl StoppedNode {
                 self.replace(&path, &bytes, &like).map_err(of_file(&path))?;
             }
         }
-        let mut table = Table::new(&["changed"]);
-        table.add(vec![Cell::Is(is_changed)]);
-        Ok(table)
+        Ok(Table::of_row([("changed", is_changed.into())]))
     }
 
     /// Sorts the entries of the recording log into log order.
@@ -122,9 +120,7 @@ impl StoppedNode {
     /// [`OperatorError::File`] if `recording.log` cannot be replaced.
     pub fn sort(mut self) -> Result<Table, OperatorError> {
         offline_edits::sort(&mut self.entries);
-        let mut table = Table::new(&["changed"]);
-        table.add(vec![Cell::Is(self.store()?)]);
-        Ok(table)
+        Ok(Table::of_row([("changed", self.store()?.into())]))
     }
 
     /// Invalidates the snapshots that are missing or incomplete in the archive in `archive_dir`,
@@ -140,7 +136,7 @@ impl StoppedNode {
         }
         let is_lost = |entry: &Entry| !archive.has(entry.recording_id, entry.end);
         let lost = offline_edits::invalidate_lost(&mut self.entries, is_lost);
-        self.write(&["changed", "invalidated"], &lost)
+        self.write("invalidated", &lost)
     }
 
     fn found(&self, snapshot: Option<i64>) -> Result<i64, OperatorError> {
@@ -151,18 +147,12 @@ impl StoppedNode {
 
     /// Stores the entries, and returns a table of whether the file changed and of the affected
     /// snapshot positions.
-    fn write(
-        &self,
-        heads: &'static [&'static str; 2],
-        positions: &[i64],
-    ) -> Result<Table, OperatorError> {
-        let mut snapshots = Table::new(&["log_position"]);
-        for position in positions {
-            snapshots.add(vec![Cell::Number(*position)]);
-        }
-        let mut table = Table::new(heads);
-        table.add(vec![Cell::Is(self.store()?), Cell::Rows(snapshots)]);
-        Ok(table)
+    fn write(&self, head: &'static str, positions: &[i64]) -> Result<Table, OperatorError> {
+        let snapshots = Table::of(positions).column("log_position", |it| *it);
+        Ok(Table::of_row([
+            ("changed", self.store()?.into()),
+            (head, Cell::Rows(snapshots.build())),
+        ]))
     }
 
     /// Stores the entries if they differ from the file, and returns whether they did. Repeating a

@@ -7,7 +7,7 @@ use crate::admin::output::columns;
 /// A table with named columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
-    heads: &'static [&'static str],
+    heads: Vec<&'static str>,
     rows: Vec<Vec<Cell>>,
 }
 
@@ -31,16 +31,36 @@ pub enum Cell {
 
 impl Table {
     /// Creates an empty table with the given column names.
-    pub(crate) fn new(heads: &'static [&'static str]) -> Self {
-        Self {
-            heads,
-            rows: Vec::new(),
-        }
+    pub(crate) fn new(heads: &[&'static str]) -> Self {
+        let (heads, rows) = (heads.to_vec(), Vec::new());
+        Self { heads, rows }
+    }
+
+    /// Begins a table with a row for each item.
+    pub(crate) fn of<T>(items: &[T]) -> TableBuilder<'_, T> {
+        let (heads, rows) = (Vec::new(), vec![Vec::new(); items.len()]);
+        let table = Self { heads, rows };
+        TableBuilder { items, table }
+    }
+
+    /// Creates a table with one row, from the name and the value of each column.
+    pub(crate) fn of_row<const N: usize>(cells: [(&'static str, Cell); N]) -> Self {
+        let (heads, row) = cells.into_iter().unzip();
+        let rows = vec![row];
+        Self { heads, rows }
     }
 
     /// Adds a row, which must have a value for each column.
     pub(crate) fn add(&mut self, row: Vec<Cell>) {
         self.rows.push(row);
+    }
+
+    /// Removes a column, if the table has it.
+    pub(crate) fn remove(&mut self, head: &str) {
+        if let Some(at) = self.heads.iter().position(|it| *it == head) {
+            self.heads.remove(at);
+            self.rows.iter_mut().for_each(|row| drop(row.remove(at)));
+        }
     }
 
     /// Returns the numbers in a column, skipping cells of other kinds.
@@ -78,7 +98,68 @@ impl Table {
 
     /// Returns each row as a serializable map from column names to values.
     pub(crate) fn objects(&self) -> impl Iterator<Item = impl Serialize> {
-        self.rows.iter().map(|row| Object(self.heads, row))
+        self.rows.iter().map(|row| Object(&self.heads, row))
+    }
+}
+
+/// A table whose columns are being added.
+pub(crate) struct TableBuilder<'a, T> {
+    items: &'a [T],
+    table: Table,
+}
+
+impl<'a, T> TableBuilder<'a, T> {
+    /// Adds a column with the `value` of each item.
+    pub(crate) fn column<V: Into<Cell>>(
+        mut self,
+        head: &'static str,
+        value: impl Fn(&'a T) -> V,
+    ) -> Self {
+        self.table.heads.push(head);
+        for (row, item) in self.table.rows.iter_mut().zip(self.items) {
+            row.push(value(item).into());
+        }
+        self
+    }
+
+    pub(crate) fn build(self) -> Table {
+        self.table
+    }
+}
+
+impl From<i64> for Cell {
+    fn from(value: i64) -> Self {
+        Self::Number(value)
+    }
+}
+
+impl From<i32> for Cell {
+    fn from(value: i32) -> Self {
+        Self::Number(value.into())
+    }
+}
+
+impl From<bool> for Cell {
+    fn from(value: bool) -> Self {
+        Self::Is(value)
+    }
+}
+
+impl From<String> for Cell {
+    fn from(value: String) -> Self {
+        Self::Text(value)
+    }
+}
+
+impl From<&str> for Cell {
+    fn from(value: &str) -> Self {
+        Self::Text(value.to_owned())
+    }
+}
+
+impl<T: Into<Self>> From<Option<T>> for Cell {
+    fn from(value: Option<T>) -> Self {
+        value.map_or(Self::Nothing, Into::into)
     }
 }
 

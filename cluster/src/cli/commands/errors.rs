@@ -19,10 +19,7 @@ use taranis_runtime::{
 use taranis_transport::tools::errors::{DistinctError, text};
 
 use crate::{
-    admin::{
-        local::is_warning,
-        output::{Cell, Table},
-    },
+    admin::{local::is_warning, output::Table},
     cli::commands::{
         CLI, json,
         member_files::system,
@@ -68,7 +65,7 @@ impl Errors {
         errors.retain(|it| Some(it.last_ms) >= since_ms && has(&it.text, self.text.as_deref()));
         let status = u8::from(self.check && errors.iter().any(|it| !is_warning(&it.text)));
         let report = if self.json {
-            json::table(&table(errors))
+            json::table(&table(&errors))
         } else {
             text(&errors)
         };
@@ -77,13 +74,13 @@ impl Errors {
     }
 }
 
-fn table(errors: Vec<DistinctError>) -> Table {
-    let mut table = Table::new(&["count", "first_ms", "last_ms", "text"]);
-    for it in errors {
-        let [count, first, last] = [it.count.into(), it.first_ms, it.last_ms].map(Cell::Number);
-        table.add(vec![count, first, last, Cell::Text(it.text)]);
-    }
-    table
+fn table(errors: &[DistinctError]) -> Table {
+    Table::of(errors)
+        .column("count", |it| it.count)
+        .column("first_ms", |it| it.first_ms)
+        .column("last_ms", |it| it.last_ms)
+        .column("text", |it| it.text.as_str())
+        .build()
 }
 
 /// Parses a duration flag. The unit is required, because a bare number would mean nanoseconds.

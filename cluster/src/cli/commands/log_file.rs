@@ -46,19 +46,8 @@ impl Log {
         let frames = log
             .frames(self.from, self.frames + 1, self.bytes)
             .map_err(failed)?;
-        let mut rows = Table::new(&[
-            "position",
-            "term_id",
-            "term_offset",
-            "length",
-            "type",
-            "reserved_value",
-            "payload",
-        ]);
-        for frame in frames.iter().take(self.frames) {
-            rows.add(self.row(frame));
-        }
-        let table = describe(&log, rows);
+        let shown = &frames[..frames.len().min(self.frames)];
+        let table = describe(&log, self.table(shown));
         show(&table, self.json)?;
         if let Some(next) = frames.get(self.frames) {
             CLI.note(&format!(
@@ -69,34 +58,31 @@ impl Log {
         Ok(ExitCode::SUCCESS)
     }
 
-    fn row(&self, frame: &LoggedFrame) -> Vec<Cell> {
-        let LoggedFrame {
-            header, payload, ..
-        } = frame;
-        let kind = match header.flags & DataHeader::FLAGS_UNFRAGMENTED {
-            _ if !frame.is_committed => "claimed",
-            _ if header.is_padding => "padding",
-            DataHeader::FLAGS_UNFRAGMENTED => "message",
-            DataHeader::FLAG_BEGIN => "begin",
-            DataHeader::FLAG_END => "end",
-            _ => "middle",
+    fn table(&self, frames: &[LoggedFrame]) -> Table {
+        let payload = |frame: &LoggedFrame| match self.ascii {
+            true => frame.payload.escape_ascii().to_string(),
+            false => hex::encode(&frame.payload),
         };
-        let payload = if self.ascii {
-            payload.escape_ascii().to_string()
-        } else {
-            hex::encode(payload)
-        };
-        let mut row = vec![Cell::Number(frame.position)];
-        row.extend(
-            [header.term_id, header.term_offset, header.frame_length]
-                .map(|it| Cell::Number(it.into())),
-        );
-        row.extend([
-            Cell::Text(kind.to_owned()),
-            Cell::Number(header.reserved_value),
-            Cell::Text(payload),
-        ]);
-        row
+        Table::of(frames)
+            .column("position", |it| it.position)
+            .column("term_id", |it| it.header.term_id)
+            .column("term_offset", |it| it.header.term_offset)
+            .column("length", |it| it.header.frame_length)
+            .column("type", type_of)
+            .column("reserved_value", |it| it.header.reserved_value)
+            .column("payload", payload)
+            .build()
+    }
+}
+
+fn type_of(frame: &LoggedFrame) -> &'static str {
+    match frame.header.flags & DataHeader::FLAGS_UNFRAGMENTED {
+        _ if !frame.is_committed => "claimed",
+        _ if frame.header.is_padding => "padding",
+        DataHeader::FLAGS_UNFRAGMENTED => "message",
+        DataHeader::FLAG_BEGIN => "begin",
+        DataHeader::FLAG_END => "end",
+        _ => "middle",
     }
 }
 
@@ -108,42 +94,19 @@ fn describe(log: &LogFile, frames: Table) -> Table {
         Kind::Image => "image",
     };
     let end = Some(status.end_of_stream_position()).filter(|end| *end != i64::MAX);
-    let mut row = vec![Cell::Text(kind.to_owned())];
-    row.extend(
-        [
-            its.stream_id,
-            its.session_id,
-            its.initial_term_id,
-            its.term_length,
-            its.mtu,
-        ]
-        .map(|it| Cell::Number(it.into())),
-    );
-    row.extend([log.producer_position(), end].map(|it| it.map_or(Cell::Nothing, Cell::Number)));
     // The driver maintains the connected flag only for publications.
-    let connected = if its.kind == Kind::Image {
-        Cell::Nothing
-    } else {
-        Cell::Is(status.is_connected())
-    };
-    row.extend([
-        connected,
-        Cell::Is(status.is_publication_revoked()),
-        Cell::Rows(frames),
-    ]);
-    let mut table = Table::new(&[
-        "kind",
-        "stream_id",
-        "session_id",
-        "initial_term_id",
-        "term_length",
-        "mtu",
-        "position",
-        "end_of_stream",
-        "connected",
-        "revoked",
-        "frames",
-    ]);
-    table.add(row);
-    table
+    let connected = (its.kind != Kind::Image).then(|| status.is_connected());
+    Table::of_row([
+        ("kind", kind.into()),
+        ("stream_id", its.stream_id.into()),
+        ("session_id", its.session_id.into()),
+        ("initial_term_id", its.initial_term_id.into()),
+        ("term_length", its.term_length.into()),
+        ("mtu", its.mtu.into()),
+        ("position", log.producer_position().into()),
+        ("end_of_stream", end.into()),
+        ("connected", connected.into()),
+        ("revoked", status.is_publication_revoked().into()),
+        ("frames", Cell::Rows(frames)),
+    ])
 }

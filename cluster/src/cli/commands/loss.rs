@@ -7,7 +7,7 @@ use taranis_runtime::mem::RegionMapper;
 use taranis_transport::loss_report::{self, LOSS_REPORT_FILE, LossEntry};
 
 use crate::{
-    admin::output::{Cell, Table},
+    admin::output::Table,
     cli::commands::{
         CLI, json,
         stat::{DriverDirFlag, StreamFilter, driver_dir, has},
@@ -64,27 +64,14 @@ impl Loss {
 }
 
 fn table(entries: &[LossEntry]) -> Table {
-    let mut table = Table::new(&[
-        "observation_count",
-        "total_bytes_lost",
-        "first_observation_ms",
-        "last_observation_ms",
-        "session_id",
-        "stream_id",
-        "channel",
-        "source",
-    ]);
-    for entry in entries {
-        table.add(vec![
-            Cell::Number(entry.observation_count),
-            Cell::Number(entry.total_bytes_lost),
-            Cell::Number(entry.first_observation_ms),
-            Cell::Number(entry.last_observation_ms),
-            Cell::Number(entry.session_id.into()),
-            Cell::Number(entry.stream_id.into()),
-            Cell::Text(entry.channel.clone()),
-            Cell::Text(entry.source.clone()),
-        ]);
-    }
-    table
+    Table::of(entries)
+        .column("observation_count", |it| it.observation_count)
+        .column("total_bytes_lost", |it| it.total_bytes_lost)
+        .column("first_observation_ms", |it| it.first_observation_ms)
+        .column("last_observation_ms", |it| it.last_observation_ms)
+        .column("session_id", |it| it.session_id)
+        .column("stream_id", |it| it.stream_id)
+        .column("channel", |it| it.channel.as_str())
+        .column("source", |it| it.source.as_str())
+        .build()
 }

@@ -23,7 +23,7 @@ use taranis_transport::{
 use crate::{
     admin::{
         local::OperatorError,
-        output::{Cell, Table, deliver},
+        output::{Table, deliver},
     },
     cli::commands::{
         CLI,
@@ -62,7 +62,7 @@ impl Stat {
             if self.prometheus {
                 metrics_of(sample).into_text()
             } else if self.look.json {
-                json::table(&table(sample.counters))
+                json::table(&table(&sample.counters))
             } else {
                 stat.report_of(&sample)
             }
@@ -77,29 +77,16 @@ impl Stat {
     }
 }
 
-fn table(counters: Vec<Reading>) -> Table {
-    let mut table = Table::new(&[
-        "id",
-        "type_id",
-        "value",
-        "registration_id",
-        "owner_id",
-        "reference_id",
-        "label",
-    ]);
-    for it in counters {
-        let numbers = [
-            it.id.into(),
-            it.type_id.into(),
-            it.value,
-            it.registration_id,
-            it.owner_id,
-            it.reference_id,
-        ];
-        let numbers = numbers.into_iter().map(Cell::Number);
-        table.add(numbers.chain([Cell::Text(it.label)]).collect());
-    }
-    table
+fn table(counters: &[Reading]) -> Table {
+    Table::of(counters)
+        .column("id", |it| it.id)
+        .column("type_id", |it| it.type_id)
+        .column("value", |it| it.value)
+        .column("registration_id", |it| it.registration_id)
+        .column("owner_id", |it| it.owner_id)
+        .column("reference_id", |it| it.reference_id)
+        .column("label", |it| it.label.as_str())
+        .build()
 }
 
 /// The flag that selects the driver to inspect.

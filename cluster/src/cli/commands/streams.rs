@@ -8,7 +8,7 @@ use taranis_runtime::config::{Bytes, Setting};
 use taranis_transport::tools::streams::Stream;
 
 use crate::{
-    admin::output::{Cell, Table},
+    admin::output::Table,
     cli::commands::{json, stat::ReportFlags},
     node::NodeError,
 };
@@ -35,33 +35,18 @@ pub(crate) struct Backlog {
 impl Streams {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         show(&self.look, &|streams| {
-            let mut table = Table::new(&[
-                "stream_id",
-                "session_id",
-                "direction",
-                "registration_id",
-                "position",
-                "room",
-                "naks",
-                "backlog",
-                "held_by",
-                "channel",
-            ]);
-            for stream in streams {
-                let numbers = [
-                    Some(stream.registration_id),
-                    Some(stream.position),
-                    stream.room(),
-                    stream.naks,
-                    Some(stream.backlog()),
-                ];
-                let numbers = numbers.map(|it| it.map_or(Cell::Nothing, Cell::Number));
-                let held_by = stream
-                    .slowest()
-                    .map_or(Cell::Nothing, |it| Cell::Text(it.party.to_string()));
-                table.add(row(stream, numbers.into_iter().chain([held_by])));
-            }
-            table
+            Table::of(streams)
+                .column("stream_id", |it| it.stream_id)
+                .column("session_id", |it| it.session_id)
+                .column("direction", |it| it.direction.to_string())
+                .column("registration_id", |it| it.registration_id)
+                .column("position", |it| it.position)
+                .column("room", Stream::room)
+                .column("naks", |it| it.naks)
+                .column("backlog", Stream::backlog)
+                .column("held_by", |it| Some(it.slowest()?.party.to_string()))
+                .column("channel", |it| it.channel.as_str())
+                .build()
         })
     }
 }
@@ -76,23 +61,15 @@ impl Backlog {
             let mut all: Vec<_> = all.filter(|(_, it)| Some(it.backlog) > self.over).collect();
             all.sort_by_key(|(_, it)| Reverse(it.backlog));
             is_over.get_or_init(|| self.over.is_some() && !all.is_empty());
-            let mut table = Table::new(&[
-                "stream_id",
-                "session_id",
-                "direction",
-                "who",
-                "position",
-                "backlog",
-                "channel",
-            ]);
-            for (stream, it) in all {
-                let who = Cell::Text(it.party.to_string());
-                table.add(row(
-                    stream,
-                    [who, Cell::Number(it.position), Cell::Number(it.backlog)],
-                ));
-            }
-            table
+            Table::of(&all)
+                .column("stream_id", |(stream, _)| stream.stream_id)
+                .column("session_id", |(stream, _)| stream.session_id)
+                .column("direction", |(stream, _)| stream.direction.to_string())
+                .column("who", |(_, it)| it.party.to_string())
+                .column("position", |(_, it)| it.position)
+                .column("backlog", |(_, it)| it.backlog)
+                .column("channel", |(stream, _)| stream.channel.as_str())
+                .build()
         })?;
         Ok(if is_over.get() == Some(&true) {
             ExitCode::FAILURE
@@ -116,18 +93,6 @@ fn show(look: &ReportFlags, table: &dyn Fn(&[Stream]) -> Table) -> Result<ExitCo
             table.to_text()
         }
     })
-}
-
-/// Builds a row from the stream's ids and direction, followed by `cells` and the channel.
-fn row(stream: &Stream, cells: impl IntoIterator<Item = Cell>) -> Vec<Cell> {
-    let mut row = vec![
-        Cell::Number(stream.stream_id.into()),
-        Cell::Number(stream.session_id.into()),
-        Cell::Text(stream.direction.to_string()),
-    ];
-    row.extend(cells);
-    row.push(Cell::Text(stream.channel.clone()));
-    row
 }
 
 fn size(text: &str) -> Result<i64, &'static str> {

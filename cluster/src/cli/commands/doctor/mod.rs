@@ -13,7 +13,7 @@ mod tests;
 use std::{collections::BTreeSet, fmt::Write as _, process::ExitCode, thread, time::Duration};
 
 use crate::{
-    admin::output::{Cell, Table},
+    admin::output::Table,
     cli::commands::{CLI, installed, json},
     node::{
         NodeError, NodeSettings,
@@ -127,16 +127,12 @@ impl Report {
     }
 
     fn to_table(&self) -> Table {
-        let mut table = Table::new(&["check", "status", "found", "advice"]);
-        for (check, it) in &self.0 {
-            table.add(vec![
-                Cell::Text((*check).to_owned()),
-                Cell::Text(it.status.name().to_owned()),
-                Cell::Text(it.found.clone()),
-                it.advice.clone().map_or(Cell::Nothing, Cell::Text),
-            ]);
-        }
-        table
+        Table::of(&self.0)
+            .column("check", |(check, _)| *check)
+            .column("status", |(_, it)| it.status.name())
+            .column("found", |(_, it)| it.found.as_str())
+            .column("advice", |(_, it)| it.advice.as_deref())
+            .build()
     }
 }
 

@@ -4,13 +4,12 @@ use crate::{
     admin::{
         local::{ago, size},
         messages::Report,
-        output::{Cell, Table},
+        output::Table,
     },
     cli::remote::link::printable,
     consensus::known_nodes::{BACKUP_SILENT_MS, KnownBackup},
 };
 
-const HEADS: [&str; 4] = ["host", "lag_bytes", "last_contact_ms", "disk_full"];
 const NOT_BEGUN: &str = "; it does not copy the log. If that lasts, its own log says why";
 const SILENT: &str = "; it has gone silent, so check its process and its network";
 
@@ -74,15 +73,11 @@ impl Backups {
     }
 
     pub(super) fn to_table(&self) -> Table {
-        let mut table = Table::new(&HEADS);
-        for backup in &self.0 {
-            table.add(vec![
-                Cell::Text(backup.host.clone()),
-                backup.lag.map_or(Cell::Nothing, Cell::Number),
-                Cell::Number(backup.age_ms),
-                Cell::Is(backup.free_bytes.is_some()),
-            ]);
-        }
-        table
+        Table::of(&self.0)
+            .column("host", |it| it.host.as_str())
+            .column("lag_bytes", |it| it.lag)
+            .column("last_contact_ms", |it| it.age_ms)
+            .column("disk_full", |it| it.free_bytes.is_some())
+            .build()
     }
 }

@@ -22,55 +22,8 @@ use crate::{
     },
 };
 
-const TEXT_HEADS: [&str; 11] = [
-    "id", "endpoint", "role", "term", "commit", "lag", "contact", "snapshot", "scrub", "version",
-    "health",
-];
-const HEADS_WITHOUT_SCRUB: [&str; 10] = [
-    "id", "endpoint", "role", "term", "commit", "lag", "contact", "snapshot", "version", "health",
-];
-const NARROWER_HEADS: [&[&str]; 3] = [
-    &HEADS_WITHOUT_SCRUB,
-    &[
-        "id", "endpoint", "role", "term", "commit", "lag", "contact", "snapshot", "health",
-    ],
-    &[
-        "id", "endpoint", "role", "term", "commit", "lag", "contact", "health",
-    ],
-];
-const DATA_HEADS: [&str; 31] = [
-    "id",
-    "endpoint",
-    "answers",
-    "role",
-    "leadership_term_id",
-    "commit_position",
-    "lag_bytes",
-    "last_contact_ms",
-    "snapshot_position",
-    "snapshot_age_ms",
-    "snapshot_bytes",
-    "version",
-    "healthy",
-    "health",
-    "detail",
-    "votes",
-    "damaged_bytes",
-    "found_bytes",
-    "repaired_bytes",
-    "scrub_age_ms",
-    "service_version",
-    "lowest_service_version",
-    "highest_service_version",
-    "missing_output_bytes",
-    "compared_position",
-    "synced",
-    "settings_warning",
-    "phase",
-    "disk_full",
-    "backups",
-    "not_checked",
-];
+/// The columns that a narrow table leaves out, the least important first.
+const DISPENSABLE: [&str; 3] = ["scrub", "version", "snapshot"];
 
 /// What a tool has heard from one member.
 pub(super) struct Sighting<'a> {
@@ -285,42 +238,38 @@ impl ClusterStatus {
     /// Like [`Self::to_text`], but leaves out the scrubs, the versions and then the snapshots, if
     /// the table would otherwise be wider than `width` characters.
     pub(crate) fn to_text_within(&self, width: usize) -> String {
-        let mut text = if self.members.iter().any(|it| it.integrity.is_some()) {
-            self.text_of(&TEXT_HEADS)
-        } else {
-            self.text_of(&HEADS_WITHOUT_SCRUB)
-        };
-        for heads in NARROWER_HEADS {
-            if text.lines().any(|line| line.chars().count() > width) {
-                text = self.text_of(heads);
+        let has_scrubs = self.members.iter().any(|it| it.integrity.is_some());
+        let mut table = self.table_for_people();
+        let text_of = |table: &Table| table.to_text() + &self.versions() + &self.uncompared();
+        for head in DISPENSABLE {
+            let is_wide = text_of(&table)
+                .lines()
+                .any(|line| line.chars().count() > width);
+            if is_wide || head == "scrub" && !has_scrubs {
+                table.remove(head);
             }
         }
-        text + &self.omissions() + &self.safety.to_text() + &self.backups.to_text()
+        text_of(&table) + &self.omissions() + &self.safety.to_text() + &self.backups.to_text()
     }
 
-    fn text_of(&self, heads: &'static [&'static str]) -> String {
-        let mut table = Table::new(heads);
-        let text = |text: Option<String>| text.map_or(Cell::Nothing, Cell::Text);
-        for member in &self.members {
-            let snapshot = member.snapshot_position.zip(member.snapshot_age_ms);
-            let cells = [
-                Cell::Number(member.id.into()),
-                Cell::Text(member.endpoint.clone()),
-                text(member.role.map(str::to_owned)),
-                member.term.map_or(Cell::Nothing, Cell::Number),
-                text(member.commit_position.map(grouped)),
-                text(member.lag.map(size)),
-                text(member.last_contact_ms.map(ago)),
-                text(snapshot.map(|(at, age_ms)| format!("{} ({})", grouped(at), ago(age_ms)))),
-                text(member.integrity.and_then(Integrity::summary)),
-                text(member.version.clone()),
-                Cell::Text(member.health.to_text()),
-            ];
-            let cells = TEXT_HEADS.iter().zip(cells);
-            let shown = cells.filter_map(|(head, cell)| heads.contains(head).then_some(cell));
-            table.add(shown.collect());
-        }
-        table.to_text() + &self.versions() + &self.uncompared()
+    fn table_for_people(&self) -> Table {
+        let snapshot = |member: &MemberStatus| {
+            let (at, age_ms) = member.snapshot_position.zip(member.snapshot_age_ms)?;
+            Some(format!("{} ({})", grouped(at), ago(age_ms)))
+        };
+        Table::of(&self.members)
+            .column("id", |it| it.id)
+            .column("endpoint", |it| it.endpoint.as_str())
+            .column("role", |it| it.role)
+            .column("term", |it| it.term)
+            .column("commit", |it| it.commit_position.map(grouped))
+            .column("lag", |it| it.lag.map(size))
+            .column("contact", |it| it.last_contact_ms.map(ago))
+            .column("snapshot", snapshot)
+            .column("scrub", |it| it.integrity.and_then(Integrity::summary))
+            .column("version", |it| it.version.as_deref())
+            .column("health", |it| it.health.to_text())
+            .build()
     }
 
     /// Names the members whose health says nothing about their services' state.
@@ -379,45 +328,39 @@ impl ClusterStatus {
 
     /// Returns the status as a table of plain values, for programs.
     pub fn to_table(&self) -> Table {
-        let mut table = Table::new(&DATA_HEADS);
-        let number = |number: Option<i64>| number.map_or(Cell::Nothing, Cell::Number);
-        let text = |text: Option<&str>| text.map_or(Cell::Nothing, |it| Cell::Text(it.to_owned()));
-        for member in &self.members {
-            table.add(vec![
-                Cell::Number(member.id.into()),
-                text(Some(&member.endpoint)),
-                Cell::Is(member.version.is_some()),
-                text(member.role),
-                number(member.term),
-                number(member.commit_position),
-                number(member.lag),
-                number(member.last_contact_ms),
-                number(member.snapshot_position),
-                number(member.snapshot_age_ms),
-                number(member.snapshot_bytes),
-                text(member.version.as_deref()),
-                Cell::Is(member.health.is_healthy()),
-                text(Some(member.health.word)),
-                text(Some(&member.health.detail)),
-                Cell::Is(member.roster_role == MemberRole::Voter),
-                number(member.integrity.map(|it| it.damaged)),
-                number(member.integrity.map(|it| it.found)),
-                number(member.integrity.map(|it| it.repaired)),
-                number(member.integrity.and_then(|it| it.scrub_age_ms)),
-                number(member.versions.map(|[active, ..]| active)),
-                number(member.versions.map(|[_, lowest, _]| lowest)),
-                number(member.versions.map(|[.., highest]| highest)),
-                number(member.output_gap.map(|it| it.missing)),
-                number(member.compared_position),
-                self.safety.syncs(member.id).map_or(Cell::Nothing, Cell::Is),
-                Cell::Text(self.safety.warnings_of(member.id)),
-                text(member.phase.map(Phase::name)),
-                member.is_disk_full.map_or(Cell::Nothing, Cell::Is),
-                Cell::Rows(self.backups.to_table()),
-                text(member.not_checked.as_deref()),
-            ]);
-        }
-        table
+        Table::of(&self.members)
+            .column("id", |it| it.id)
+            .column("endpoint", |it| it.endpoint.as_str())
+            .column("answers", |it| it.version.is_some())
+            .column("role", |it| it.role)
+            .column("leadership_term_id", |it| it.term)
+            .column("commit_position", |it| it.commit_position)
+            .column("lag_bytes", |it| it.lag)
+            .column("last_contact_ms", |it| it.last_contact_ms)
+            .column("snapshot_position", |it| it.snapshot_position)
+            .column("snapshot_age_ms", |it| it.snapshot_age_ms)
+            .column("snapshot_bytes", |it| it.snapshot_bytes)
+            .column("version", |it| it.version.as_deref())
+            .column("healthy", |it| it.health.is_healthy())
+            .column("health", |it| it.health.word)
+            .column("detail", |it| it.health.detail.as_str())
+            .column("votes", |it| it.roster_role == MemberRole::Voter)
+            .column("damaged_bytes", |it| Some(it.integrity?.damaged))
+            .column("found_bytes", |it| Some(it.integrity?.found))
+            .column("repaired_bytes", |it| Some(it.integrity?.repaired))
+            .column("scrub_age_ms", |it| it.integrity?.scrub_age_ms)
+            .column("service_version", |it| Some(it.versions?[0]))
+            .column("lowest_service_version", |it| Some(it.versions?[1]))
+            .column("highest_service_version", |it| Some(it.versions?[2]))
+            .column("missing_output_bytes", |it| Some(it.output_gap?.missing))
+            .column("compared_position", |it| it.compared_position)
+            .column("synced", |it| self.safety.syncs(it.id))
+            .column("settings_warning", |it| self.safety.warnings_of(it.id))
+            .column("phase", |it| it.phase.map(Phase::name))
+            .column("disk_full", |it| it.is_disk_full)
+            .column("backups", |_| Cell::Rows(self.backups.to_table()))
+            .column("not_checked", |it| it.not_checked.as_deref())
+            .build()
     }
 }
 
