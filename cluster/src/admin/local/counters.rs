@@ -7,7 +7,7 @@ use taranis_runtime::{
     clock::Now,
     mem::{
         RegionMapper,
-        counters::{AtomicCounter, CountersReader, ReadableCounter, open_counters},
+        counters::{AtomicCounter, Counter, CountersReader, ReadableCounter, open_counters},
     },
 };
 use taranis_transport::{
@@ -16,25 +16,14 @@ use taranis_transport::{
 };
 
 use super::{
-    CLOSED,
-    error::OperatorError,
-    integrity::ArchiveCounters,
-    outcome::CounterReading,
-    progress::{MemberCounters, Streams},
+    CLOSED, error::OperatorError, integrity::ArchiveCounters, outcome::CounterReading,
+    progress::Streams,
 };
 use crate::{
     admin::output::{Cell, Table},
-    consensus::output::Gap,
     module::{
         COMMAND_OUTCOME, CommandOutcome, MemberRole,
-        monitoring::{
-            counters::{
-                COMPARED_POSITION, FOLLOWER_LAG, HIGHEST_VERSION, LOWEST_VERSION, SERVICE_LAG,
-                SERVICE_VERSION,
-            },
-            problem::Area,
-            statistics::{Key, MEMBER_ROLE, ROSTER_VERSION},
-        },
+        monitoring::statistics::{Key, MEMBER_ROLE},
     },
 };
 
@@ -123,49 +112,34 @@ impl View {
         ArchiveCounters::used_by(&self.counters, client_id)
     }
 
-    pub(super) fn member_counters(&self, streams: Streams) -> MemberCounters {
-        MemberCounters {
-            role: self.value(type_id::CLUSTER_NODE_ROLE),
-            state: self.state(),
-            election: self.election(),
-            term: self.term(),
-            commit_position: self.commit_position(),
-            lag: self.value(FOLLOWER_LAG),
-            service_lag: self.value(SERVICE_LAG),
-            problems: Area::ALL.map(|area| self.value(area.type_id())),
-            versions: [SERVICE_VERSION, LOWEST_VERSION, HIGHEST_VERSION].map(|it| self.value(it)),
-            roster_version: self.value(ROSTER_VERSION),
-            recorded_position: self.recorded_position(streams),
-            snapshot_bytes: self.snapshot_bytes(streams),
-            compared_position: self.value(COMPARED_POSITION),
-            output_gap: Gap::read(|type_id| self.total(type_id)),
-        }
+    /// Returns the cluster's counters of a type.
+    fn own(&self, type_id: i32) -> impl Iterator<Item = Counter<'_>> {
+        let all = self.counters.iter();
+        all.filter(move |it| it.type_id() == type_id && cluster_of(&it.key()) == self.cluster_id)
     }
 
     /// Returns a line for each check that a service's container has left out.
-    pub(super) fn not_checked(&self) -> String {
+    pub(in crate::admin) fn not_checked(&self) -> String {
         /// A report must fit into one message.
         const LINES_MAX: usize = 6;
-        let all = (self.counters.iter()).filter(|it| it.type_id() == crate::service::NOT_CHECKED);
-        let own = all.filter(|it| cluster_of(&it.key()) == self.cluster_id);
+        let own = self.own(crate::service::NOT_CHECKED);
         let lines: Vec<_> = own.take(LINES_MAX).map(|it| it.label()).collect();
         lines.join("\n")
     }
 
     /// Returns the sum of the cluster's counters of a type, of which each service has one.
-    fn total(&self, type_id: i32) -> i64 {
-        let all = self.counters.iter().filter(|it| it.type_id() == type_id);
-        let own = all.filter(|it| cluster_of(&it.key()) == self.cluster_id);
-        own.map(|it| it.value()).fold(0, i64::saturating_add)
+    pub(in crate::admin) fn total(&self, type_id: i32) -> i64 {
+        let values = self.own(type_id).map(|it| it.value());
+        values.fold(0, i64::saturating_add)
     }
 
     /// Returns the position of the log recording that is being written.
-    pub(super) fn recorded_position(&self, streams: Streams) -> Option<i64> {
+    pub(in crate::admin) fn recorded_position(&self, streams: Streams) -> Option<i64> {
         self.recording_positions(&[streams.log]).max()
     }
 
     /// Returns the total length of the snapshot recordings that are being written.
-    pub(super) fn snapshot_bytes(&self, streams: Streams) -> Option<i64> {
+    pub(in crate::admin) fn snapshot_bytes(&self, streams: Streams) -> Option<i64> {
         let positions = self.recording_positions(&streams.snapshots);
         positions.reduce(i64::saturating_add)
     }
@@ -224,7 +198,7 @@ impl View {
 
     /// Returns the counter with a member's [`MemberRole`]. Its last value stays readable after the
     /// module has freed it.
-    pub(super) fn role_counter(&self, member_id: i32) -> Option<ReadableCounter> {
+    pub(in crate::admin) fn role_counter(&self, member_id: i32) -> Option<ReadableCounter> {
         let wanted = (self.cluster_id, i64::from(member_id));
         let found = self.counters.iter().find(|it| {
             it.type_id() == MEMBER_ROLE
@@ -250,26 +224,21 @@ impl View {
         self.value(type_id::CONSENSUS_MODULE_ERRORS)
     }
 
-    pub(super) fn snapshots(&self) -> i64 {
+    pub(in crate::admin) fn snapshots(&self) -> i64 {
         self.value(type_id::SNAPSHOT_COUNT)
     }
 
     /// Returns a row for each running service, sorted by id. Its log position is -1 while it is not
     /// reading the log.
     pub(super) fn services(&self) -> Table {
-        let of = |type_id| {
-            let all = self.counters.iter();
-            all.filter(move |one| {
-                one.type_id() == type_id && cluster_of(&one.key()) == self.cluster_id
-            })
-        };
-        let mut containers: Vec<_> = of(type_id::CLUSTERED_SERVICE_ERRORS)
+        let mut containers: Vec<_> = self
+            .own(type_id::CLUSTERED_SERVICE_ERRORS)
             .map(|container| (service_of(&container.key()), container))
             .collect();
         containers.sort_by_key(|(service_id, _)| *service_id);
         let mut table = Table::new(&["service_id", "log_position", "errors", "max_cycle_ns"]);
         for (service_id, container) in containers {
-            let mut cycles = of(type_id::SERVICE_MAX_CYCLE_TIME);
+            let mut cycles = self.own(type_id::SERVICE_MAX_CYCLE_TIME);
             let cycle = cycles.find(|one| service_of(&one.key()) == service_id);
             table.add(vec![
                 Cell::Number(service_id.into()),
@@ -316,24 +285,19 @@ impl View {
         Err(OperatorError::Busy { command, toggle })
     }
 
-    pub(super) fn value(&self, type_id: i32) -> i64 {
+    pub(in crate::admin) fn value(&self, type_id: i32) -> i64 {
         let counter = self.find(type_id).and_then(|id| self.counters.get(id));
         counter.map_or(0, |counter| counter.value())
     }
 
     /// Returns the label of the counter of this type that was added last.
     pub(super) fn newest_label(&self, type_id: i32) -> Option<String> {
-        let all = self.counters.iter();
-        let its =
-            all.filter(|it| it.type_id() == type_id && cluster_of(&it.key()) == self.cluster_id);
-        Some(its.max_by_key(|it| it.registration_id())?.label())
+        let newest = self.own(type_id).max_by_key(|it| it.registration_id())?;
+        Some(newest.label())
     }
 
     fn find(&self, type_id: i32) -> Option<i32> {
-        let is_its = |counter: &taranis_runtime::mem::counters::Counter<'_>| {
-            counter.type_id() == type_id && cluster_of(&counter.key()) == self.cluster_id
-        };
-        self.counters.iter().find(is_its).map(|found| found.id())
+        self.own(type_id).next().map(|found| found.id())
     }
 }
 

@@ -33,10 +33,8 @@ use taranis_runtime::{clock::Now, mem::counters::CountersReader};
 use taranis_transport::counters::type_id;
 
 use crate::{
-    admin::output::Progress,
-    admin::output::{Cell, Table},
+    admin::output::{Cell, Progress, Table},
     consensus::protocol::Code,
-    module::MemberRole,
 };
 pub(crate) use activation::{ACTIVATE, PendingActivation};
 pub use backup::Backup;
@@ -54,7 +52,6 @@ pub use members::Control;
 pub(crate) use members::Members;
 pub(crate) use pending::{PendingCommand, PendingTransfer};
 pub use plan::recovery_plan;
-use progress::MemberCounters;
 pub(crate) use progress::{Streams, ago, progress_of, size};
 pub use stopped::StoppedNode;
 
@@ -133,7 +130,7 @@ impl AdminCommand {
 /// A handle for inspecting and controlling a cluster member through its driver's counters.
 #[derive(Debug)]
 pub struct Member {
-    view: View,
+    pub(super) view: View,
 }
 
 impl Member {
@@ -152,27 +149,6 @@ impl Member {
     pub(crate) fn among(counters: &CountersReader, cluster_id: i32) -> Option<Self> {
         let view = View::of_member_among(counters, cluster_id)?;
         Some(Self { view })
-    }
-
-    pub(crate) fn archive(&self) -> Option<integrity::ArchiveCounters<'_>> {
-        self.view.archive()
-    }
-
-    pub(crate) fn snapshots(&self) -> i64 {
-        self.view.snapshots()
-    }
-
-    /// Returns the role that a member has in this member's roster.
-    pub(crate) fn role_of(&self, member_id: i32) -> Option<MemberRole> {
-        MemberRole::from_code(self.view.role_counter(member_id)?.get())
-    }
-
-    pub(crate) fn member_counters(&self, streams: Streams) -> MemberCounters {
-        self.view.member_counters(streams)
-    }
-
-    pub(crate) fn not_checked(&self) -> String {
-        self.view.not_checked()
     }
 
     /// Returns whether the member is the leader and its election has completed.

@@ -215,10 +215,11 @@ fn begin(
     (began_ns, now_ns): (i64, i64),
 ) -> Result<Option<Step>, OperatorError> {
     Ok(match action {
-        Action::Scrub => Some(if member.archive().is_some_and(|it| it.request_scrub()) {
-            Step::ended(Verdict::Done, "the scrub has begun")
-        } else {
-            Step::ended(Verdict::Failed, NO_CHECKSUMS)
+        Action::Scrub => Some(match member.view.archive() {
+            Some(archive) if archive.request_scrub() => {
+                Step::ended(Verdict::Done, "the scrub has begun")
+            }
+            _ => Step::ended(Verdict::Failed, NO_CHECKSUMS),
         }),
         Action::Toggle(command) => Some(Step::Toggled(PendingCommand::begin(
             member, command, now_ns,

@@ -1,7 +1,7 @@
 //! The admin agent's view of its own member, from which it builds reports.
 
 use taranis_runtime::{clock::Now, cycle::Cycle, sbe::Message as _};
-use taranis_transport::client::Aeron;
+use taranis_transport::{client::Aeron, counters::type_id};
 
 use super::{
     membership::{self, Demand, Membership},
@@ -10,11 +10,24 @@ use super::{
 use crate::{
     admin::{
         MS,
-        local::{Control, Member, Members, Streams},
+        local::{Control, Member, Members, Streams, View},
         messages::{Peer, Report},
     },
-    consensus::codecs::service::{ClusterMembersExtendedResponse, MemberEntry},
-    module::{MemberRole, ModuleContext},
+    consensus::{
+        codecs::service::{ClusterMembersExtendedResponse, MemberEntry},
+        output::{AWAITED_BYTES, MISSING_BYTES},
+    },
+    module::{
+        MemberRole, ModuleContext,
+        monitoring::{
+            counters::{
+                COMPARED_POSITION, FOLLOWER_LAG, HIGHEST_VERSION, LOWEST_VERSION, SERVICE_LAG,
+                SERVICE_VERSION,
+            },
+            problem::Area,
+            statistics::ROSTER_VERSION,
+        },
+    },
     storage::space::DiskSpace,
 };
 
@@ -65,6 +78,10 @@ impl Local {
         self.member.as_ref()
     }
 
+    fn view(&self) -> Option<&View> {
+        self.member().map(|it| &it.view)
+    }
+
     /// Returns the membership, if the consensus module was asked for it at or after `since_ns`.
     pub(super) fn members_since(&self, since_ns: i64) -> Option<Members> {
         let answer = self.membership.answer_since(since_ns);
@@ -77,7 +94,7 @@ impl Local {
             if self.member.is_none() {
                 self.member = Member::among(self.aeron.counters(), self.context.cluster_id);
             }
-            let count = self.member.as_ref().map_or(0, Member::snapshots);
+            let count = self.view().map_or(0, View::snapshots);
             self.snapshot.refresh(cycle, count);
             self.space.refresh(cycle);
         }
@@ -112,67 +129,56 @@ impl Local {
             None => self.configured_peers(),
         };
         peers.sort_by_key(|peer| peer.member_id);
-        let counters = self
-            .member()
-            .map(|it| it.member_counters(Streams::of(context)));
-        let (counters, snapshot) = (counters.unwrap_or_default(), self.snapshot.found());
+        let (view, streams, snapshot) = (self.view(), Streams::of(context), self.snapshot.found());
+        let value = |type_id| view.map_or(0, |it| it.value(type_id));
         let age_ms = |timestamp| {
             let taken_ms = context.time_unit.to_millis(timestamp);
             now.epoch_ms().saturating_sub(taken_ms).max(0)
         };
-        let [
-            commit_problem,
-            purge_problem,
-            timer_problem,
-            member_problem,
-            history_problem,
-        ] = counters.problems;
-        let [service_version, lowest_version, highest_version] = counters.versions;
-        let integrity = self
-            .member()
-            .and_then(|it| it.archive()?.integrity(now.epoch_ms()));
+        let integrity = view.and_then(|it| it.archive()?.integrity(now.epoch_ms()));
+
         let report = Report {
             token,
             challenge,
             cluster_id: context.cluster_id,
             member_id: context.member_id,
-            role: counters.role,
-            state: counters.state,
-            election: counters.election,
-            leadership_term_id: counters.term,
-            commit_position: counters.commit_position,
-            recorded_position: counters.recorded_position,
-            lag: counters.lag,
-            snapshot_bytes: counters.snapshot_bytes,
+            role: value(type_id::CLUSTER_NODE_ROLE),
+            state: view.map_or(0, View::state),
+            election: value(type_id::ELECTION_STATE),
+            leadership_term_id: value(type_id::LEADERSHIP_TERM_ID),
+            commit_position: value(type_id::COMMIT_POSITION),
+            lag: value(FOLLOWER_LAG),
+            service_lag: value(SERVICE_LAG),
+            commit_problem: value(Area::Commits.type_id()),
+            purge_problem: value(Area::Purges.type_id()),
+            timer_problem: value(Area::Timers.type_id()),
+            member_problem: value(Area::Members.type_id()),
+            history_problem: value(Area::History.type_id()),
+            service_version: value(SERVICE_VERSION),
+            lowest_version: value(LOWEST_VERSION),
+            highest_version: value(HIGHEST_VERSION),
+            roster_version: answer.map_or(0, |_| value(ROSTER_VERSION)),
+            recorded_position: view.and_then(|it| it.recorded_position(streams)),
+            snapshot_bytes: view.and_then(|it| it.snapshot_bytes(streams)),
+            compared_position: Some(value(COMPARED_POSITION)),
+            missing_output_bytes: view.map_or(0, |it| it.total(MISSING_BYTES)),
+            awaited_output_bytes: view.map_or(0, |it| it.total(AWAITED_BYTES)),
             snapshot_position: snapshot.map(|(position, _)| position),
             snapshot_age_ms: snapshot.map(|(_, timestamp)| age_ms(timestamp)),
-            roster_version: answer.map_or(0, |_| counters.roster_version),
-            commit_problem,
-            purge_problem,
-            timer_problem,
-            member_problem,
             damaged_bytes: integrity.map(|it| it.damaged),
             found_bytes: integrity.map(|it| it.found),
             repaired_bytes: integrity.map(|it| it.repaired),
             scrub_requests: integrity.map(|it| it.requests),
             scrub_requests_done: integrity.map(|it| it.requests_done),
             scrub_age_ms: integrity.and_then(|it| it.scrub_age_ms),
-            history_problem,
-            service_version,
-            lowest_version,
-            highest_version,
-            missing_output_bytes: counters.output_gap.missing,
-            awaited_output_bytes: counters.output_gap.awaited,
             unverified_bytes: integrity.map_or(0, |it| it.unverified),
-            compared_position: Some(counters.compared_position),
             reserved: None,
-            service_lag: counters.service_lag,
             free_bytes: self.space.shortage(),
             members: peers.as_slice().into(),
             version: env!("CARGO_PKG_VERSION"),
             settings: &self.safety,
             known: self.membership.trailer_since(since_ns).unwrap_or_default(),
-            not_checked: &self.member().map(|it| it.not_checked()).unwrap_or_default(),
+            not_checked: &view.map(View::not_checked).unwrap_or_default(),
         };
         Some(report.to_vec())
     }
@@ -223,7 +229,8 @@ impl Local {
     /// Returns a member's role. `votes` is the consensus module's answer, which may be newer than
     /// its counters.
     fn role_of(&self, id: i32, votes: bool) -> MemberRole {
-        match self.member().and_then(|member| member.role_of(id)) {
+        let counter = self.view().and_then(|view| view.role_counter(id));
+        match counter.and_then(|it| MemberRole::from_code(it.get())) {
             Some(MemberRole::Outside | MemberRole::Removed) if id == self.context.member_id => {
                 MemberRole::Outside
             }
