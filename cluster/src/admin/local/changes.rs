@@ -144,18 +144,6 @@ impl PendingChange {
         })
     }
 
-    pub(crate) fn text(&self) -> &str {
-        &self.text
-    }
-
-    pub(crate) const fn is_accepted(&self) -> bool {
-        self.is_accepted
-    }
-
-    pub(crate) const fn first_version(&self) -> i64 {
-        self.first_version
-    }
-
     /// Returns the next repetition, for a consensus module's control stream.
     pub(crate) fn request(&self, correlation_id: i64) -> ChangeRequest<'_> {
         ChangeRequest {

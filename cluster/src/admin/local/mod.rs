@@ -62,24 +62,24 @@ pub(crate) const NEUTRAL: i64 = 1;
 const ACTIVE: i64 = 1;
 const SUSPENDED: i64 = 2;
 const CLOSED: i64 = 6;
-const SUSPEND_TOGGLE: i64 = 2;
+const SUSPEND_TOGGLE: i64 = AdminCommand::Suspend.toggle();
 
-/// An admin command for the whole cluster.
+/// An admin command for the whole cluster, with its value of the control toggle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AdminCommand {
     /// Take a snapshot.
-    Snapshot,
+    Snapshot = 4,
     /// Stop accepting messages from clients.
-    Suspend,
+    Suspend = 2,
     /// Resume a suspended cluster.
-    Resume,
+    Resume = 3,
     /// Take a snapshot, and then stop all nodes.
-    Shutdown,
+    Shutdown = 5,
     /// Stop all nodes without taking a snapshot.
-    Abort,
+    Abort = 6,
     /// Take a snapshot on standby nodes only.
-    StandbySnapshot,
+    StandbySnapshot = 7,
 }
 
 impl AdminCommand {
@@ -93,14 +93,7 @@ impl AdminCommand {
     ];
 
     pub(crate) const fn toggle(self) -> i64 {
-        match self {
-            Self::Suspend => SUSPEND_TOGGLE,
-            Self::Resume => 3,
-            Self::Snapshot => 4,
-            Self::Shutdown => 5,
-            Self::Abort => 6,
-            Self::StandbySnapshot => 7,
-        }
+        self as i64
     }
 
     /// Returns Aeron's name for the command.
@@ -186,18 +179,6 @@ impl Member {
         self.command_showing(command, timeout, None)
     }
 
-    /// Like [`Self::command`], but shows the command's progress on standard error.
-    ///
-    /// # Errors
-    /// As [`Self::command`].
-    pub fn command_with_progress(
-        &self,
-        command: AdminCommand,
-        timeout: Duration,
-    ) -> Result<String, OperatorError> {
-        self.command_showing(command, timeout, Some(Progress::start()))
-    }
-
     /// Activates a version of the services' logic through this member, which must be the leader.
     /// Returns a description of the result once the activation is committed. It is safe to repeat.
     ///
@@ -219,7 +200,8 @@ impl Member {
         }
     }
 
-    fn command_showing(
+    /// Like [`Self::command`], and shows on `progress` how far the command has come.
+    pub(crate) fn command_showing(
         &self,
         command: AdminCommand,
         timeout: Duration,

@@ -57,13 +57,14 @@ impl Remote {
                 }
                 let now_ns = Now::read().mono_ns;
                 let report = link.report().filter(|_| pending.is_due(now_ns));
+                let request = pending.request(command_id);
                 let command = report.map(|report| ChangeCommand {
                     token: link.token,
                     challenge: report.challenge,
                     command_id,
-                    is_accepted: pending.is_accepted(),
-                    first_version: pending.first_version(),
-                    changes: pending.text(),
+                    is_accepted: request.is_accepted,
+                    first_version: request.first_version,
+                    changes: request.changes,
                 });
                 if command.is_some_and(|it| link.send(&it.to_vec())) {
                     pending.on_sent(now_ns);

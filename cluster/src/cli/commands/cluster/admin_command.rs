@@ -9,7 +9,7 @@ use super::{NodeFlags, remote::RemoteFlags};
 use crate::{
     admin::{
         local::{AdminCommand, Member, OperatorError},
-        output::Cell,
+        output::{Cell, Progress},
     },
     cli::commands::show_line,
     node::NodeError,
@@ -63,7 +63,9 @@ impl LeaderTarget {
     pub(super) fn command(self, command: AdminCommand) -> Result<ExitCode, NodeError> {
         let Self { local, remote } = self;
         if !remote.is_used(&local.node)? {
-            return local.give(|leader, timeout| leader.command_with_progress(command, timeout));
+            return local.give(|leader, timeout| {
+                leader.command_showing(command, timeout, Some(Progress::start()))
+            });
         }
         let mut remote = remote.connect(local.node.cluster_id)?;
         local.print(&remote.command(command, local.node.timeout())?)
