@@ -59,43 +59,43 @@ sbe::messages! {
         /// The version of the roster that `members` comes from, or 0 if it comes from the settings.
         roster_version: i64,
         /// The values of the problem counters, which are 0 if there is no problem.
-        commit_problem: i64 = since 17 or 0,
-        purge_problem: i64 = since 17 or 0,
-        timer_problem: i64 = since 17 or 0,
-        member_problem: i64 = since 17 or 0,
+        commit_problem: i64,
+        purge_problem: i64,
+        timer_problem: i64,
+        member_problem: i64,
         /// The figures of the member's archive, if it has checksums.
-        damaged_bytes: Option<i64> = since 18 or None,
-        found_bytes: Option<i64> = since 18 or None,
-        repaired_bytes: Option<i64> = since 18 or None,
-        scrub_requests: Option<i64> = since 18 or None,
-        scrub_requests_done: Option<i64> = since 18 or None,
-        scrub_age_ms: Option<i64> = since 18 or None,
-        history_problem: i64 = since 19 or 0,
+        damaged_bytes: Option<i64>,
+        found_bytes: Option<i64>,
+        repaired_bytes: Option<i64>,
+        scrub_requests: Option<i64>,
+        scrub_requests_done: Option<i64>,
+        scrub_age_ms: Option<i64>,
+        history_problem: i64,
         /// The service version that is in force, and those that the member supports, or 0.
-        service_version: i64 = since 19 or 0,
-        lowest_version: i64 = since 19 or 0,
-        highest_version: i64 = since 19 or 0,
+        service_version: i64,
+        lowest_version: i64,
+        highest_version: i64,
         /// The output that the member lacks, and how much of it it still expects to get.
-        missing_output_bytes: i64 = since 20 or 0,
-        awaited_output_bytes: i64 = since 20 or 0,
-        unverified_bytes: i64 = since 20 or 0,
+        missing_output_bytes: i64,
+        awaited_output_bytes: i64,
+        unverified_bytes: i64,
         /// The log position at which the services' state was last compared, or 0.
-        compared_position: Option<i64> = since 21 or None,
+        compared_position: Option<i64>,
         /// Unused. It keeps the later fields in their places.
-        reserved: Option<bool> = since 22 or None,
+        reserved: Option<bool>,
         /// The value of the services' lag counter, which is 0 once they have caught up.
-        service_lag: i64 = since 23 or 0,
+        service_lag: i64,
         /// The free space, if the member's disk is full.
-        free_bytes: Option<i64> = since 23 or None,
+        free_bytes: Option<i64>,
         ;
         members: Group<'a, Peer<'a>>,
         version: &'a str,
         /// A line `section.key=value` for each setting that affects safety.
-        settings: &'a str = since 22,
+        settings: &'a str,
         /// An encoded [`KnownNodes`], if the consensus module has answered.
-        known: &'a [u8] = since 23,
+        known: &'a [u8],
         /// A line for each check that a service's container has left out.
-        not_checked: &'a str = since 24,
+        not_checked: &'a str,
     }
 
     /// An admin command. The tool repeats it until it has the result. A member runs it only if its

@@ -1,6 +1,6 @@
 //! Tests of how the members' reports are judged.
 
-use taranis_runtime::sbe::{Decode as _, Message as _};
+use taranis_runtime::sbe::Message as _;
 
 use super::*;
 use crate::{
@@ -168,49 +168,6 @@ fn a_gap_in_the_output_makes_the_cluster_unhealthy_only_while_a_member_may_fill_
     };
     assert_eq!(of(500), (false, "catching up", Some(1)));
     assert_eq!(of(0), (true, "warning", None));
-}
-
-#[test]
-fn a_report_of_the_previous_release_has_no_problems() {
-    let mut current = report(0, Code::Closed, &[]);
-    let newest = Report {
-        reserved: Some(true),
-        settings: "a=b\n",
-        ..current
-    };
-    let mut old = Report {
-        service_lag: 96,
-        free_bytes: Some(0),
-        known: b"known",
-        not_checked: "types",
-        ..newest
-    }
-    .to_vec();
-    old.truncate(old.len() - 4 - "types".len());
-    old[6] = 23;
-    assert_eq!(Report::decode(&old).map(|it| it.not_checked), Ok(""));
-    old.truncate(old.len() - 4 - b"known".len());
-    old.drain(8 + 260..8 + 276);
-    (old[0], old[6]) = (4, 22);
-    assert_eq!(Report::decode(&old), Ok(newest));
-    old.truncate(old.len() - 4 - newest.settings.len());
-    old.drain(8 + 256..8 + 260);
-    (old[0], old[6]) = (0, 21);
-    assert_eq!(Report::decode(&old), Ok(current));
-    old.drain(8 + 224..8 + 256);
-    (old[0], old[1], old[6]) = (224, 0, 19);
-    assert_eq!(Report::decode(&old), Ok(current));
-    old.drain(8 + 192..8 + 224);
-    (old[0], old[6]) = (192, 18);
-    current.service_version = 0;
-    (current.lowest_version, current.highest_version) = (0, 0);
-    assert_eq!(Report::decode(&old), Ok(current));
-    old.drain(8 + 144..8 + 192);
-    (old[0], old[6]) = (144, 17);
-    assert_eq!(Report::decode(&old), Ok(current));
-    old.drain(8 + 112..8 + 144);
-    (old[0], old[6]) = (112, 16);
-    assert_eq!(Report::decode(&old), Ok(current));
 }
 
 /// Returns the lines below the table, for members that report these settings.
