@@ -228,6 +228,17 @@ pub(crate) struct NewFile {
     pub(crate) is_private: bool,
 }
 
+impl NewFile {
+    /// Returns a file that only its owner may read.
+    pub(crate) fn private(name: impl Into<String>, text: String) -> Self {
+        Self {
+            name: name.into(),
+            text: Secret(text),
+            is_private: true,
+        }
+    }
+}
+
 /// Returns the settings file of each member. `more` returns the text for the end of one.
 pub(crate) fn settings_files(members: &Members, more: impl Fn(i32) -> String) -> Vec<NewFile> {
     let file = |id| NewFile {

@@ -17,6 +17,7 @@ use crate::{
         client::refused,
         commands::{
             CLI, json,
+            member_files::NewFile,
             stat::{DriverDirFlag, confirmed_sample, status_of},
         },
     },
@@ -104,6 +105,21 @@ pub(crate) fn generate(name: &str, groups: &str) -> Result<PrivateKey, NodeError
     PrivateKey::generate(name, groups, &OsSecrets::new()).map_err(|error| match error {
         KeyError::Io(cause) => NodeError::system("getrandom", cause),
         other => refused(other.to_string()),
+    })
+}
+
+/// Returns the file of a new random key, and adds the key's line to the text of a trust file.
+pub(crate) fn new_file(
+    name: &str,
+    groups: &str,
+    trusted: &mut String,
+) -> Result<NewFile, NodeError> {
+    let key = generate(name, groups)?;
+    *trusted += &(key.trust_line() + "\n");
+    Ok(NewFile {
+        name: format!("{name}.key"),
+        text: key.file_text(),
+        is_private: true,
     })
 }
 

@@ -29,7 +29,6 @@ use crate::{
     },
     storage::temporary::temporary_directory,
 };
-use taranis_transport::security::Secret;
 
 const NODES: u16 = 3;
 /// The settings that let admin and membership commands be tried.
@@ -149,13 +148,8 @@ impl Dev {
         let members = member_files::members(&hosts, &ports)?;
         let mut files = member_files::settings_files(&members, |_| ADMINISTRATION.to_owned());
         let (password, admins) = member_files::draw_password("dev")?;
-        files.extend(
-            [("admins", admins), (PASSWORD_FILE, password + "\n")].map(|(name, text)| NewFile {
-                name: name.to_owned(),
-                text: Secret(text),
-                is_private: true,
-            }),
-        );
+        files.push(NewFile::private("admins", admins));
+        files.push(NewFile::private(PASSWORD_FILE, password + "\n"));
         member_files::write_all(&files, root)?;
         StoppedMember::init(&NodeSettings::load(&[first], |_| None, &[])?)?;
         Ok(members)

@@ -15,7 +15,7 @@ use crate::{
         CLI,
         init_config::production::{Directory, PROGRAM_FILE, write_directories},
         keys,
-        member_files::{quoted, system},
+        member_files::{NewFile, quoted, system},
     },
     node::{
         Member, NodeError,
@@ -59,20 +59,18 @@ impl Model {
             }
             let mut files = self.shared_files(&node)?;
             let heading = format!("# Member {id}. {CONFIG_DIR} is the directory of this file.\n");
-            files.push((NODE_FILE.to_owned(), Secret(heading + &node.sections())));
+            files.push(NewFile::private(NODE_FILE, heading + &node.sections()));
             if node.key_path().is_some() {
-                let key = keys::generate(&name, "members")?;
-                trust_lines += &format!("{}\n", key.trust_line());
-                files.push((key_name(id), key.file_text()));
+                files.push(keys::new_file(&name, "members", &mut trust_lines)?);
             }
             directories.push(Directory { name, files });
         }
         if let Some(name) = trust_file.as_deref().filter(|_| !directories.is_empty()) {
             trust_lines.insert_str(0, &self.earlier_keys(name, into, &mut notes)?);
         }
-        for (name, Secret(text)) in directories.iter_mut().flat_map(|it| &mut it.files) {
-            if Some(&*name) == trust_file.as_ref() {
-                *text = format!("{}\n{trust_lines}", text.trim_end());
+        for file in directories.iter_mut().flat_map(|it| &mut it.files) {
+            if Some(&file.name) == trust_file.as_ref() {
+                file.text = Secret(format!("{}\n{trust_lines}", file.text.0.trim_end()));
             }
         }
         write_directories(&directories, into)?;
@@ -120,7 +118,7 @@ impl Model {
     }
 
     /// Reads the files that all members have in common. They never include a key.
-    fn shared_files(&self, node: &NewNode<'_>) -> Result<Vec<(String, Secret)>, NodeError> {
+    fn shared_files(&self, node: &NewNode<'_>) -> Result<Vec<NewFile>, NodeError> {
         let users = ["admin", "cluster", "archive"].map(|it| own_file(node, it, "users"));
         let program = Some(PROGRAM_FILE.to_owned()).filter(|it| self.dir.join(it).exists());
         let others = [own_file(node, "encryption", "trusted"), program];
@@ -129,7 +127,8 @@ impl Model {
         names.dedup();
         let read = |name: String| {
             let path = self.dir.join(&name);
-            Ok((name, Secret(read_text(&path).map_err(system(&path))?)))
+            let text = read_text(&path).map_err(system(&path))?;
+            Ok(NewFile::private(name, text))
         };
         names.into_iter().map(read).collect()
     }

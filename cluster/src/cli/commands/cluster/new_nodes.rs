@@ -207,11 +207,8 @@ impl<'a> NewNode<'a> {
             is_private: self.is_private,
         }];
         if self.key_path().is_some() {
-            files.push(NewFile {
-                name: key_name(id),
-                text: keys::generate(&format!("node-{id}"), "members")?.file_text(),
-                is_private: true,
-            });
+            let (name, mut trusted) = (format!("node-{id}"), String::new());
+            files.push(keys::new_file(&name, "members", &mut trusted)?);
         }
         Ok(files)
     }

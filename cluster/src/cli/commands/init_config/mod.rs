@@ -327,13 +327,7 @@ fn key_files(members: &Members) -> Result<Vec<NewFile>, NodeError> {
         .map(|id| (format!("node-{id}"), "members"));
     let (mut files, mut trusted) = (Vec::new(), String::new());
     for (name, group) in nodes.chain([("client".to_owned(), "clients")]) {
-        let key = keys::generate(&name, group)?;
-        trusted += &(key.trust_line() + "\n");
-        files.push(NewFile {
-            name: format!("{name}.key"),
-            text: key.file_text(),
-            is_private: true,
-        });
+        files.push(keys::new_file(&name, group, &mut trusted)?);
     }
     files.push(NewFile {
         name: "trusted".to_owned(),

@@ -8,7 +8,7 @@ use std::{
 
 use taranis_runtime::io::permissions::create_directories;
 use taranis_runtime::io::whole_file::read_text;
-use taranis_transport::security::{Secret, Users};
+use taranis_transport::security::Users;
 
 use super::InitConfig;
 use crate::{
@@ -41,13 +41,12 @@ const METRICS_OFFSET: usize = 402;
 /// The directory of one machine or user, which has at most one private key.
 pub(crate) struct Directory {
     pub(crate) name: String,
-    /// The name and the text of each file.
-    pub(crate) files: Vec<(String, Secret)>,
+    pub(crate) files: Vec<NewFile>,
 }
 
 impl Directory {
     fn add(&mut self, name: &str, text: String) {
-        self.files.push((name.to_owned(), Secret(text)));
+        self.files.push(NewFile::private(name, text));
     }
 }
 
@@ -78,13 +77,7 @@ pub(crate) fn write_directories(directories: &[Directory], into: &Path) -> Resul
 }
 
 fn write_files(directory: &Directory, path: &Path) -> Result<(), NodeError> {
-    let file = |(name, text): &(String, Secret)| NewFile {
-        name: name.clone(),
-        text: text.clone(),
-        is_private: true,
-    };
-    let files: Vec<_> = directory.files.iter().map(file).collect();
-    let written = member_files::write_all(&files, path)?;
+    let written = member_files::write_all(&directory.files, path)?;
     for script in written.iter().filter(|it| it.ends_with(SCRIPT)) {
         fs::set_permissions(script, fs::Permissions::from_mode(0o700)).map_err(system(script))?;
     }
@@ -122,9 +115,7 @@ impl Production<'_> {
         let mut directory = |name: &str, group| {
             let mut files = Vec::new();
             if self.flags.has_keys() {
-                let key = keys::generate(name, group)?;
-                trusted += &(key.trust_line() + "\n");
-                files.push((format!("{name}.key"), key.file_text()));
+                files.push(keys::new_file(name, group, &mut trusted)?);
             }
             let name = name.to_owned();
             Ok::<_, NodeError>(Directory { name, files })
