@@ -40,6 +40,14 @@ impl Installed {
         })
     }
 
+    /// Returns the component's name, as `taranis health` shows it.
+    pub(crate) const fn part(self) -> &'static str {
+        match self {
+            Self::Member => "member",
+            Self::Backup => "backup",
+        }
+    }
+
     /// Returns the settings with the directories that they have under the unit.
     pub(crate) fn place(self, mut settings: NodeSettings) -> NodeSettings {
         settings.driver.dir = Some(self.aeron_dir().to_owned());
@@ -55,11 +63,7 @@ impl Installed {
     /// Tells the user which node the command has chosen.
     fn announce(self, place: &Path) {
         static ANNOUNCED: Once = Once::new();
-        let node = match self {
-            Self::Member => "member",
-            Self::Backup => "backup",
-        };
-        let text = format!("using the installed {node}: {}", place.display());
+        let text = format!("using the installed {}: {}", self.part(), place.display());
         ANNOUNCED.call_once(|| CLI.note(&text));
     }
 

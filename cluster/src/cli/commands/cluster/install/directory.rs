@@ -8,7 +8,7 @@ use std::{
 
 use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, read_at_most};
 
-use super::{file::InstalledFile, unit::Unit};
+use super::file::InstalledFile;
 use crate::{
     cli::{
         client::refused,
@@ -113,13 +113,6 @@ impl NodeDirectory {
             lines.push(format!("Not checked before the node starts: {checks}."));
         }
         Ok(lines)
-    }
-
-    pub(super) const fn unit(&self) -> Unit {
-        match self.node {
-            Node::Member { .. } => Unit::MEMBER,
-            Node::Backup => Unit::BACKUP,
-        }
     }
 
     pub(super) fn describe(&self) -> String {

@@ -18,6 +18,7 @@ use self::{
     file::{Change, InstalledFile, Owner},
     restart::PendingRestart,
     start::StartWatch,
+    unit::Unit,
 };
 use crate::{
     cli::{
@@ -59,7 +60,7 @@ impl Install {
                 "only root may install into {SETTINGS_DIR}; run the command with sudo"
             )));
         }
-        let (unit, node) = (directory.unit(), directory.describe());
+        let (unit, node) = (Unit(directory.installed()), directory.describe());
         let is_running = unit.is_running()?;
         let process = match OwnNode::of(directory.installed().aeron_dir()) {
             // The unit may be between two starts, or its driver may not have started yet.

@@ -15,6 +15,7 @@ use crate::{
         client::refused,
         commands::{
             CLI,
+            installed::Installed,
             stat::{DriverDirFlag, confirmed_sample},
         },
     },
@@ -26,26 +27,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// One of the package's units.
 #[derive(Clone, Copy)]
-pub(super) struct Unit {
-    name: &'static str,
-    /// The component that the unit runs, as `taranis health` names it.
-    part: &'static str,
-}
+pub(super) struct Unit(pub(super) Installed);
 
 impl Unit {
-    pub(super) const MEMBER: Self = Self {
-        name: "taranis",
-        part: "member",
-    };
-    pub(super) const BACKUP: Self = Self {
-        name: "taranis-backup",
-        part: "backup",
-    };
+    const fn name(self) -> &'static str {
+        match self.0 {
+            Installed::Member => "taranis",
+            Installed::Backup => "taranis-backup",
+        }
+    }
 
     pub(super) fn is_running(self) -> Result<bool, NodeError> {
         let state = run(
             "systemctl",
-            &["show", "--property=LoadState,ActiveState", self.name],
+            &["show", "--property=LoadState,ActiveState", self.name()],
         );
         let state = state.map_err(|error| {
             refused(format!(
@@ -61,15 +56,15 @@ impl Unit {
     }
 
     pub(super) fn enable(self) -> Result<(), NodeError> {
-        run("systemctl", &["enable", self.name]).map(drop)
+        run("systemctl", &["enable", self.name()]).map(drop)
     }
 
     /// Stops the unit if it runs, and starts it.
     pub(super) fn restart(self) -> Result<(), NodeError> {
-        run("systemctl", &["stop", self.name])?;
+        run("systemctl", &["stop", self.name()])?;
         // systemd would refuse a start after several quick failures. This fails for a unit that has never run.
-        let _ = run("systemctl", &["reset-failed", self.name]);
-        run("systemctl", &["start", self.name]).map(drop)
+        let _ = run("systemctl", &["reset-failed", self.name()]);
+        run("systemctl", &["start", self.name()]).map(drop)
     }
 
     /// Waits until the node serves, or can go no further without the others. Returns whether it serves. If it
@@ -94,10 +89,10 @@ impl Unit {
 
     /// Returns what the unit's node shows, if it runs.
     pub(super) fn look(self) -> Option<Sighting> {
-        let dir = Some(format!("/dev/shm/aeron-{self}").into());
+        let dir = Some(self.0.aeron_dir().to_owned());
         let sample = confirmed_sample(&DriverDirFlag { dir }.open().ok()?);
         let mut all = Condition::all_of(&sample).into_iter();
-        let own = all.find(|it| it.part == self.part && sample.life == Life::Alive)?;
+        let own = all.find(|it| it.part == self.0.part() && sample.life == Life::Alive)?;
         Some(Sighting {
             phase: own.phase,
             state: own.state,
@@ -120,7 +115,10 @@ impl Unit {
         // The error says where the log is, so it does not matter if these fail.
         let _ = run("journalctl", &["--sync"]);
         let since = format!("--since=@{}ms", start.epoch_ms());
-        let log = run("journalctl", &["--output=cat", &since, "--unit", self.name]);
+        let log = run(
+            "journalctl",
+            &["--output=cat", &since, "--unit", self.name()],
+        );
         log.unwrap_or_default()
             .lines()
             .for_each(|line| CLI.note(&format!("  {line}")));
@@ -137,7 +135,7 @@ impl Unit {
 
 impl fmt::Display for Unit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name)
+        f.write_str(self.name())
     }
 }
 
