@@ -70,14 +70,18 @@ impl Host {
 
     /// Creates a host with the given files, in a directory that lasts as long as the second result.
     #[cfg(test)]
-    pub(super) fn with(files: &[(&str, &str)]) -> (Self, taranis_runtime::testing::FreshDir) {
+    pub(crate) fn with(files: &[(&str, &str)]) -> (Self, taranis_runtime::testing::FreshDir) {
         let root = taranis_runtime::testing::FreshDir::on_disk("host");
-        for (file, text) in files {
-            let path = root.join(file);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, format!("{text}\n")).unwrap();
-        }
-        (Self::new(root.path()), root)
+        let host = Self::new(root.path());
+        files.iter().for_each(|(file, text)| host.write(file, text));
+        (host, root)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn write(&self, file: &str, text: &str) {
+        let path = self.root.join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, format!("{text}\n")).unwrap();
     }
 }
 

@@ -391,25 +391,9 @@ impl Process {
 
 #[cfg(test)]
 mod tests {
-    use taranis_runtime::{
-        agent::{Agent, Fault, WorkStatus},
-        config::Settings,
-        cycle::Cycle,
-    };
+    use taranis_runtime::{agent::Agent, config::Settings, io::BlockingWorker};
 
     use super::*;
-
-    struct NoOpAgent;
-
-    impl Agent for NoOpAgent {
-        fn name(&self) -> &str {
-            "nobody"
-        }
-
-        fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-            Ok(WorkStatus::Finished)
-        }
-    }
 
     #[test]
     fn a_core_is_reported_if_its_agent_has_no_thread_of_its_own() {
@@ -450,7 +434,7 @@ mod tests {
             };
             let agents = roles
                 .split(' ')
-                .map(|role| (role, Box::new(NoOpAgent) as Box<dyn Agent>));
+                .map(|role| (role, Box::new(BlockingWorker::new().0) as Box<dyn Agent>));
             let groups = process.place(agents.collect(), &[]).unwrap();
             let threads = groups.iter().map(|group| {
                 let roles: Vec<_> = group.agents.iter().map(|(role, _)| *role).collect();

@@ -197,7 +197,6 @@ mod tests {
     use crate::node::Flag;
 
     use super::*;
-    use crate::cli::commands::doctor::tests::host_with;
 
     fn threads(flags: &[&str]) -> Threads {
         let flag = |it: &&str| Flag::parse(&format!("process.{it}")).unwrap();
@@ -214,7 +213,7 @@ mod tests {
 
     #[test]
     fn pinned_threads_need_isolated_cores_of_their_own() {
-        let (host, _root) = host_with(&[
+        let (host, _root) = Host::with(&[
             (&format!("{CPU}/isolated"), "2-3,6"),
             ("sys/fs/cgroup/cpuset.cpus.isolated", "7"),
         ]);
@@ -247,7 +246,7 @@ mod tests {
         for (flags, status, part) in cases {
             check(&isolation(&host, &threads(flags)), status, part);
         }
-        let (bare, _root) = host_with(&[]);
+        let (bare, _root) = Host::with(&[]);
         check(
             &isolation(&bare, &threads(&[])),
             Status::Warn,
@@ -258,7 +257,7 @@ mod tests {
     #[test]
     fn only_the_governors_of_the_cores_in_use_matter() {
         let file = |core| format!("{CPU}/cpu{core}/cpufreq/scaling_governor");
-        let (host, _root) = host_with(&[(&file(0), "powersave"), (&file(1), "performance")]);
+        let (host, _root) = Host::with(&[(&file(0), "powersave"), (&file(1), "performance")]);
         let of = |flags| governor(&host, &threads(flags));
         check(&of(&[]), Status::Warn, "cpupower --cpu 0 ");
         check(&of(&["sender_core=1"]), Status::Ok, "performance");
@@ -272,7 +271,7 @@ mod tests {
             ("hpet", "hpet tsc", Status::Warn, "echo tsc > /sys/"),
             ("hpet", "hpet tsc-early", Status::Warn, "dmesg"),
         ] {
-            let (host, _root) = host_with(&[
+            let (host, _root) = Host::with(&[
                 (&format!("{CLOCK}/current_clocksource"), current),
                 (&format!("{CLOCK}/available_clocksource"), available),
             ]);

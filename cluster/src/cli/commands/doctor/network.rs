@@ -62,11 +62,10 @@ mod tests {
     use crate::node::Flag;
 
     use super::*;
-    use crate::cli::commands::doctor::tests::host_with;
 
     #[test]
     fn limits_are_compared_with_the_driver_and_the_channels() {
-        let (host, _root) = host_with(&[
+        let (host, _root) = Host::with(&[
             ("proc/sys/net/core/rmem_max", "212992"),
             ("proc/sys/net/core/wmem_max", "212992"),
         ]);

@@ -144,7 +144,6 @@ mod tests {
     use crate::node::Flag;
 
     use super::*;
-    use crate::cli::commands::doctor::tests::host_with;
 
     #[test]
     fn only_the_low_latency_profile_needs_to_lock_memory() {
@@ -165,7 +164,7 @@ mod tests {
             ("8192", 9, None),
             ("unlimited", 0, None),
         ] {
-            let (host, _root) = host_with(&[
+            let (host, _root) = Host::with(&[
                 (
                     "proc/7/limits",
                     &format!("Max locked memory   {limit}   {limit}   bytes"),
@@ -185,7 +184,7 @@ mod tests {
             ("a / zfs rw 0 0", Status::Ok),
             ("", Status::Unknown),
         ] {
-            let (host, _root) = host_with(&[("proc/self/mounts", mounts)]);
+            let (host, _root) = Host::with(&[("proc/self/mounts", mounts)]);
             let finding = mount_options(&host, Path::new("/"));
             assert_eq!(finding.status, status, "{finding:?}");
         }

@@ -12,14 +12,6 @@ use crate::node::Flag;
 
 const PINNED: &str = "data_path_core=2";
 
-/// Creates a host with the given files, in a directory that lasts as long as the second result.
-pub(super) fn host_with(files: &[(&str, &str)]) -> (Host, FreshDir) {
-    let root = FreshDir::on_disk("doctor-host");
-    let host = TunedHost(Host::new(root.path()), root);
-    files.iter().for_each(|(file, text)| host.write(file, text));
-    (host.0, host.1)
-}
-
 /// Returns `/proc/interrupts` with these counts of core 2 for a disk's queue and a card's. Core 1 is
 /// offline there, so that the columns are not the cores' numbers.
 fn interrupts(disk: u32, card: u32) -> String {
@@ -48,7 +40,7 @@ impl TunedHost {
     fn new() -> Self {
         let cmdline = "ro skew_tick=1 nohz=on nohz_full=2,3,6,7,10,11,14,15 \
                        tuned.non_isolcpus=00000000,00003333 intel_pstate=disable nosoftlockup";
-        let (host, root) = host_with(&[
+        let (host, root) = Host::with(&[
             ("proc/cmdline", cmdline),
             ("proc/stat", &stat(0, 0)),
             ("proc/interrupts", &interrupts(17, 5)),
@@ -83,9 +75,7 @@ impl TunedHost {
     }
 
     fn write(&self, file: &str, text: &str) {
-        let path = self.1.join(file);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, format!("{text}\n")).unwrap();
+        self.0.write(file, text);
     }
 
     /// Returns the findings that are not `ok`, as the command prints them.
@@ -296,7 +286,7 @@ fn a_members_interface_is_found_by_its_address() {
 
 #[test]
 fn what_a_host_does_not_show_is_unknown() {
-    let (host, root) = host_with(&[("proc/interrupts", ""), ("proc/stat", "cpu2 x")]);
+    let (host, root) = Host::with(&[("proc/interrupts", ""), ("proc/stat", "cpu2 x")]);
     let complaints = TunedHost(host, root).complaints_during(PINNED, &[], || ());
     for check in "smt-siblings timer-tick interrupts numa-node".split(' ') {
         let unknown = format!("unknown {check}");

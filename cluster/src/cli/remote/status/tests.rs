@@ -71,14 +71,21 @@ fn status(reports: [Option<Report<'_>>; 3]) -> ClusterStatus {
     status_with_late(reports, None)
 }
 
-fn status_with_late(reports: [Option<Report<'_>>; 3], late: Option<i32>) -> ClusterStatus {
-    let sighting = |(id, report)| Sighting {
+fn sighting(id: i32, roster_role: MemberRole, report: Option<Report<'_>>) -> Sighting<'_> {
+    Sighting {
         id,
         endpoint: "h:1",
-        roster_role: MemberRole::Voter,
+        roster_role,
         report,
-        is_late: late == Some(id),
+        is_late: false,
         problem: None,
+    }
+}
+
+fn status_with_late(reports: [Option<Report<'_>>; 3], late: Option<i32>) -> ClusterStatus {
+    let sighting = |(id, report)| Sighting {
+        is_late: late == Some(id),
+        ..sighting(id, MemberRole::Voter, report)
     };
     ClusterStatus::of((0..).zip(reports).map(sighting).collect())
 }
@@ -117,13 +124,8 @@ fn the_last_report_of_a_member_that_nobody_hears_any_more_does_not_count() {
 fn a_learner_affects_the_health_of_the_cluster_only_while_it_awaits_its_promotion() {
     let with = |roster_role, answers: bool| {
         let roles = [(0, MemberRole::Voter, true), (1, roster_role, answers)];
-        let sightings = roles.map(|(id, roster_role, answers)| Sighting {
-            id,
-            endpoint: "h:1",
-            roster_role,
-            report: answers.then(|| report(id, Code::Closed, &[])),
-            is_late: false,
-            problem: None,
+        let sightings = roles.map(|(id, role, answers)| {
+            sighting(id, role, answers.then(|| report(id, Code::Closed, &[])))
         });
         let status = ClusterStatus::of(sightings.into());
         assert_eq!(status.members[1].role, Some("LEARNER"));
@@ -226,16 +228,10 @@ fn a_setting_is_compared_among_the_members_that_report_it() {
 fn a_learner_that_does_not_sync_is_a_warning_but_commits_stay_synced() {
     let members = [(0, MemberRole::Voter, "1"), (1, MemberRole::Learner, "0")];
     let texts = members.map(|(.., level)| format!("archive.file_sync_level={level}"));
-    let sightings = members.map(|(id, roster_role, _)| Sighting {
-        id,
-        endpoint: "h:1",
-        roster_role,
-        report: Some(Report {
-            settings: &texts[id as usize],
-            ..report(id, Code::Closed, &[])
-        }),
-        is_late: false,
-        problem: None,
+    let sightings = members.map(|(id, role, _)| {
+        let mut report = report(id, Code::Closed, &[]);
+        report.settings = &texts[id as usize];
+        sighting(id, role, Some(report))
     });
     let status = ClusterStatus::of(sightings.into());
     let differs = "archive.file_sync_level differs: 0 on member 1 and 1 on member 0";
@@ -295,18 +291,6 @@ fn followers_name_a_silent_leader_only_while_they_hear_it() {
 }
 
 #[test]
-fn the_leader_of_an_earlier_term_is_not_healthy() {
-    let later = Report {
-        role: local::LEADER,
-        leadership_term_id: 4,
-        ..report(1, Code::Closed, &[])
-    };
-    let status = status([Some(report(0, Code::Closed, &[])), Some(later), None]);
-    assert_eq!(status.leader(), Some(1));
-    assert!(!status.members[0].health.is_healthy());
-}
-
-#[test]
 fn a_deposed_leader_appears_to_lead_until_its_successor_has_reported() {
     let deposed = Some(report(0, Code::Closed, &[]));
     let successor = Report {
@@ -318,6 +302,7 @@ fn a_deposed_leader_appears_to_lead_until_its_successor_has_reported() {
     assert_eq!((first.leader(), first.has_report_of(1)), (Some(0), false));
     let later = status([deposed, Some(successor), None]);
     assert_eq!((later.leader(), later.has_report_of(1)), (Some(1), true));
+    assert!(!later.members[0].health.is_healthy());
 }
 
 #[test]
@@ -377,16 +362,7 @@ fn the_status_advises_founding_a_cluster_only_if_no_member_has_a_roster() {
 
 #[test]
 fn a_member_of_another_cluster_than_the_leaders_is_named() {
-    let known = [0xa, 0xb, 0].map(|identity| {
-        let (phases, backups) = ([].as_slice().into(), [].as_slice().into());
-        let known = KnownNodes {
-            identity,
-            member_id: 0,
-            phases,
-            backups,
-        };
-        known.to_vec()
-    });
+    let known = [0xa, 0xb, 0].map(|identity| known(identity, &[], &[]));
     let reports = [0, 1, 2].map(|id| Report {
         known: &known[id as usize],
         ..report(id, Code::Closed, &[])
@@ -399,10 +375,10 @@ fn a_member_of_another_cluster_than_the_leaders_is_named() {
     assert_eq!(healths, ["ok", other, "ok"]);
 }
 
-fn known(phases: &[KnownPhase], backups: &[KnownBackup<'_>]) -> Vec<u8> {
+fn known(identity: i64, phases: &[KnownPhase], backups: &[KnownBackup<'_>]) -> Vec<u8> {
     let (phases, backups) = (phases.into(), backups.into());
     let known = KnownNodes {
-        identity: 0,
+        identity,
         member_id: 0,
         phases,
         backups,
@@ -430,14 +406,8 @@ fn a_member_is_healthy_only_once_its_service_has_caught_up() {
 #[test]
 fn a_member_that_is_too_busy_to_answer_is_not_taken_for_java() {
     let peers = [heard(1, 4_000, 80), heard(2, 4_000, 80)];
-    let phase = Phase::Replaying as i32;
-    let known = known(
-        &[KnownPhase {
-            member_id: 1,
-            phase,
-        }],
-        &[],
-    );
+    let (member_id, phase) = (1, Phase::Replaying as i32);
+    let known = known(0, &[KnownPhase { member_id, phase }], &[]);
     let leader = Report {
         known: &known,
         roster_version: 1,
@@ -476,7 +446,7 @@ fn each_backup_has_one_line_from_its_latest_query() {
             },
         ],
     ];
-    let lists = lists.map(|it| known(&[], &it));
+    let lists = lists.map(|it| known(0, &[], &it));
     let status = status([0, 1, 2].map(|id| {
         Some(Report {
             known: &lists[id as usize],

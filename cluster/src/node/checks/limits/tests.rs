@@ -1,7 +1,5 @@
 //! Tests of the limits, on copies of `/proc` and `/sys` for each way in which cgroups are mounted.
 
-use std::fs;
-
 use taranis_runtime::testing::FreshDir;
 
 use super::*;
@@ -58,9 +56,7 @@ impl Machine {
     }
 
     fn write(&self, file: &str, text: &str) {
-        let path = self.root.join(file);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, format!("{text}\n")).unwrap();
+        Host::new(self.root.path()).write(file, text);
     }
 
     /// Writes the file of the host's version, of the two that are given, in the cgroup at `level`.
