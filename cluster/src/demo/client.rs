@@ -3,11 +3,7 @@
 use taranis_runtime::{clock::Now, halt::HaltReason, invoker::CycleStatus, signals::Signals};
 use taranis_transport::client::{self, Handlers};
 
-use super::{
-    application::{Answered, Application},
-    error::DemoError,
-    nodes::configs::NEW_LEADER_TIMEOUT,
-};
+use super::{error::DemoError, nodes::configs::NEW_LEADER_TIMEOUT, workload::decode_answer};
 use crate::{
     client::{ClusterContext, ClusterError, ClusterSession, Connect, Egress, State},
     node::{Invoked, NodeBuilder, NodeSettings},
@@ -116,18 +112,18 @@ pub(crate) struct PollResult {
 }
 
 impl Session {
-    /// Passes each response to `on_answer`, and sends a keep-alive if the session has been idle.
+    /// Passes the id and the sequence number of each answered bid to `on_answer`, and sends a keep-alive
+    /// if the session has been idle.
     pub(super) fn poll(
         &mut self,
         now: Now,
-        application: &Application,
-        mut on_answer: impl FnMut(Answered),
+        mut on_answer: impl FnMut(i64, i64),
     ) -> Result<PollResult, ClusterError> {
         let mut has_new_leader = false;
         let fragments = self.session.poll(now, |egress| match egress {
             Egress::Message { payload, .. } => {
-                if let Some(answered) = (application.answer)(payload) {
-                    on_answer(answered);
+                if let Some((id, number)) = decode_answer(payload) {
+                    on_answer(id, number);
                 }
             }
             Egress::NewLeader { .. } => has_new_leader = true,

@@ -10,7 +10,7 @@ use super::{
     options::Options,
     report::Report,
     schedule::Schedule,
-    verify::{ServiceState, Verdict, verify_members},
+    verify::{ServiceState, Verdict, verify},
     workload::Workload,
 };
 use crate::admin::output::grouped;
@@ -57,7 +57,7 @@ impl<'a> Load<'a> {
             ..
         } = *supervisor.options;
         Self {
-            workload: Workload::new(*supervisor.application, sizes),
+            workload: Workload::new(sizes),
             bids: Bids::new(messages as usize, Schedule::new(now_ns, rate)),
             supervisor,
             session,
@@ -115,34 +115,23 @@ impl<'a> Load<'a> {
 
     /// Compares the members' services with the responses. Also returns the first member's state.
     pub(super) fn verify(&mut self) -> Result<(Verdict, Option<ServiceState>), DemoError> {
-        let states = self.settle()?;
-        let first = states.first().copied().flatten();
-        let members: Vec<_> = self
-            .supervisor
-            .members
-            .iter()
-            .copied()
-            .zip(states)
-            .collect();
-        let work = (self.supervisor.application, &self.workload);
-        Ok((verify_members(&self.bids, work, &members), first))
+        let members = self.settle()?;
+        let first = members.first().and_then(|(_, state)| *state);
+        Ok((verify(&self.bids, &self.workload, &members), first))
     }
 
-    /// Waits until the services agree or the timeout expires, and returns their states.
-    fn settle(&mut self) -> Result<Vec<Option<ServiceState>>, DemoError> {
+    /// Waits until the services agree or the timeout expires, and returns each member's id and state.
+    fn settle(&mut self) -> Result<Vec<(usize, Option<ServiceState>)>, DemoError> {
         let deadline_ns = Now::read().mono_ns + SETTLE_NS;
         let acknowledged = i64::try_from(self.bids.acknowledged()).unwrap_or(i64::MAX);
         self.work_until("the members' counters", |load| {
-            let members: Vec<_> = load
-                .supervisor
-                .members
-                .clone()
-                .into_iter()
-                .map(|member| load.supervisor.read_counters(member).service)
+            let ids = load.supervisor.members.clone().into_iter();
+            let members: Vec<_> = ids
+                .map(|id| (id, load.supervisor.read_counters(id).service))
                 .collect();
-            let first = members.first().copied().flatten();
+            let first = members.first().and_then(|(_, state)| *state);
             let agree = first.is_some_and(|state| state.count >= acknowledged)
-                && members.iter().all(|state| *state == first);
+                && members.iter().all(|(_, state)| *state == first);
             (agree || Now::read().mono_ns > deadline_ns).then_some(members)
         })
     }
@@ -188,12 +177,10 @@ impl<'a> Load<'a> {
 
     fn do_work(&mut self, now: Now) -> Result<usize, DemoError> {
         let (bids, newest) = (&mut self.bids, &mut self.newest);
-        let polled = self
-            .session
-            .poll(now, self.supervisor.application, |answer| {
-                bids.on_answer(answer.id, answer.number, now.mono_ns);
-                *newest = answer.number.max(*newest);
-            });
+        let polled = self.session.poll(now, |id, number| {
+            bids.on_answer(id, number, now.mono_ns);
+            *newest = number.max(*newest);
+        });
         let polled = polled.map_err(|cause| DemoError::Session {
             cause,
             seen: self.supervisor.seen(),

@@ -11,12 +11,10 @@
 //!                  └──► verify: responses against all three nodes' counters ──► Report, JSON
 //! ```
 //!
-//! The caller supplies the request and response formats through [`Application`]. Start with
-//! `run.rs`. The modules `bids`, `schedule`, `verify` and `report` do no I/O. `floor` measures the
-//! lowest latency that the machine allows, and `soak` runs a soak test of any duration. [`auction`] is
-//! the service that is built into the `taranis` command.
+//! Start with `run.rs`. The modules `bids`, `schedule`, `verify` and `report` do no I/O. `floor`
+//! measures the lowest latency that the machine allows, and `soak` runs a soak test of any duration.
+//! [`auction`] is the service that is built into the `taranis` command.
 
-mod application;
 pub mod auction;
 pub(crate) mod bids;
 mod client;
@@ -35,8 +33,6 @@ mod soak;
 pub(crate) mod verify;
 pub(crate) mod workload;
 
-pub use application::Application;
-pub(crate) use application::{Answered, CounterTypes};
 pub use error::DemoError;
 pub use options::{Options, Sizes};
 pub use report::Report;

@@ -8,7 +8,6 @@ use std::{
 use taranis_runtime::runner::end_waits_on_time;
 
 use super::{
-    application::Application,
     client::Client,
     error::DemoError,
     floor,
@@ -33,12 +32,8 @@ const FLOOR_SAMPLES: usize = 500;
 /// # Errors
 /// Returns [`DemoError`] if the run could not be completed. In every case, all child processes are
 /// stopped and all directories except that of `--dir` are removed.
-pub fn run(
-    options: &Options,
-    application: &Application,
-    output: &mut dyn Write,
-) -> Result<Report, DemoError> {
-    run_in(Mode::Static, options, application, output)
+pub fn run(options: &Options, output: &mut dyn Write) -> Result<Report, DemoError> {
+    run_in(Mode::Static, options, output)
 }
 
 /// Runs the demo like [`run`] on a cluster with a roster, and also replaces one of its members. The
@@ -48,18 +43,12 @@ pub fn run(
 /// As for [`run`].
 pub(crate) fn run_with_replacement(
     options: &Options,
-    application: &Application,
     output: &mut dyn Write,
 ) -> Result<Report, DemoError> {
-    run_in(Mode::Roster, options, application, output)
+    run_in(Mode::Roster, options, output)
 }
 
-fn run_in(
-    mode: Mode,
-    options: &Options,
-    application: &Application,
-    output: &mut dyn Write,
-) -> Result<Report, DemoError> {
+fn run_in(mode: Mode, options: &Options, output: &mut dyn Write) -> Result<Report, DemoError> {
     end_waits_on_time();
     let directories = Directories::make(options.dir.as_deref())?;
     // Prepare the JSON file after the directories, because it may be inside one of them.
@@ -68,7 +57,7 @@ fn run_in(
         &configs::driver(&directories.client()),
         options.signals.clone(),
     )?;
-    let mut supervisor = Supervisor::new((options, application), output, &mut client);
+    let mut supervisor = Supervisor::new(options, output, &mut client);
     supervisor
         .narrator
         .print_line(&introduction(mode, options, &directories))?;

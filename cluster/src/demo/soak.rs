@@ -9,7 +9,6 @@ use std::{fmt::Write as _, io::Write};
 use taranis_runtime::{clock::Now, runner::end_waits_on_time};
 
 use super::{
-    application::Application,
     client::Client,
     error::DemoError,
     load::Load,
@@ -68,7 +67,6 @@ pub(crate) struct SoakReport {
 pub(crate) fn soak(
     options: &Options,
     minutes: u32,
-    application: &Application,
     output: &mut dyn Write,
 ) -> Result<SoakReport, DemoError> {
     end_waits_on_time();
@@ -77,7 +75,7 @@ pub(crate) fn soak(
         &configs::driver(&directories.client()),
         options.signals.clone(),
     )?;
-    let mut supervisor = Supervisor::new((options, application), output, &mut client);
+    let mut supervisor = Supervisor::new(options, output, &mut client);
     let rate = grouped(options.rate);
     supervisor.narrator.print_line(&format!(
         "Three nodes process {rate} bids per second for {minutes} minutes. Every minute the leader is killed and restarted.\n\n\

@@ -1,7 +1,11 @@
 //! The check that every member has applied each answered bid exactly once, in the order that the
 //! responses reported.
 
-use super::{application::Application, bids::Bids, workload::Workload};
+use super::{
+    auction::bid,
+    bids::Bids,
+    workload::{GLOBAL_ID_BASE, Workload},
+};
 
 /// The state that one member's service publishes in its counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,23 +38,17 @@ impl Verdict {
     pub fn holds(&self) -> bool {
         self.differences.is_empty()
     }
+
+    fn differ(&mut self, text: String) {
+        self.differences.push(text);
+    }
 }
 
-/// Compares the client's responses with each member's service state. An element of `members` is
-/// `None` if that member's counters could not be read.
+/// Compares the client's responses with each member's service state. `members` has the id of each,
+/// and `None` for a member whose counters could not be read.
 pub(crate) fn verify(
     bids: &Bids,
-    work: (&Application, &Workload),
-    members: &[Option<ServiceState>],
-) -> Verdict {
-    let members: Vec<_> = members.iter().copied().enumerate().collect();
-    verify_members(bids, work, &members)
-}
-
-/// Like [`verify`], for members whose ids have gaps.
-pub(super) fn verify_members(
-    bids: &Bids,
-    (application, workload): (&Application, &Workload),
+    workload: &Workload,
     members: &[(usize, Option<ServiceState>)],
 ) -> Verdict {
     let mut verdict = Verdict {
@@ -67,7 +65,7 @@ pub(super) fn verify_members(
     }
     verdict.differences.extend_from_slice(bids.conflicts());
     verdict.duplicated += bids.conflicts().len() as u64;
-    let digest = client_digest(bids, (application, workload), &mut verdict);
+    let digest = client_digest(bids, workload, &mut verdict);
     let (mut missing, mut surplus) = (0, 0);
     for (member, state) in members {
         let Some(state) = state else {
@@ -113,19 +111,9 @@ pub(super) fn verify_members(
     verdict
 }
 
-impl Verdict {
-    fn differ(&mut self, text: String) {
-        self.differences.push(text);
-    }
-}
-
 /// Returns the digest of the answered bids in sequence order, or `None` if their sequence numbers
 /// are not consecutive from 1.
-fn client_digest(
-    bids: &Bids,
-    (application, workload): (&Application, &Workload),
-    verdict: &mut Verdict,
-) -> Option<u64> {
+fn client_digest(bids: &Bids, workload: &Workload, verdict: &mut Verdict) -> Option<u64> {
     let mut by_number: Vec<(i64, i64)> = Vec::with_capacity(bids.acknowledged());
     let mut newest_in_order = 0;
     for (id, number, is_repeated) in bids.answered() {
@@ -156,7 +144,7 @@ fn client_digest(
             return None;
         }
         let index = usize::try_from(id).ok()?;
-        digest = (application.digest)(digest, number, id, &workload.bid(index));
+        digest = bid::digest(digest, number, GLOBAL_ID_BASE + id, &workload.bid(index));
     }
     Some(digest)
 }
@@ -164,12 +152,12 @@ fn client_digest(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::demo::{options::Sizes, schedule::Schedule, workload::tests::application};
+    use crate::demo::{options::Sizes, schedule::Schedule};
 
     const COUNT: usize = 50;
 
     fn workload() -> Workload {
-        Workload::new(application(), Sizes { min: 32, max: 288 })
+        Workload::new(Sizes { min: 32, max: 288 })
     }
 
     /// Applies bids in the given order as a service would. Returns the resulting state and each
@@ -177,7 +165,8 @@ mod tests {
     fn service(order: &[usize]) -> (ServiceState, Vec<(usize, i64)>) {
         let (mut digest, mut numbers) = (0, Vec::new());
         for (number, index) in (1..).zip(order.iter().copied()) {
-            digest = (application().digest)(digest, number, index as i64, &workload().bid(index));
+            let id = GLOBAL_ID_BASE + index as i64;
+            digest = bid::digest(digest, number, id, &workload().bid(index));
             numbers.push((index, number));
         }
         let count = order.len() as i64;
@@ -201,7 +190,8 @@ mod tests {
     }
 
     fn judge(bids: &Bids, members: &[Option<ServiceState>]) -> Verdict {
-        verify(bids, (&application(), &workload()), members)
+        let members: Vec<_> = members.iter().copied().enumerate().collect();
+        verify(bids, &workload(), &members)
     }
 
     fn in_order() -> Vec<usize> {

@@ -15,11 +15,11 @@ pub(crate) struct SimCluster {
 }
 
 impl SimCluster {
-    /// Creates `count` machines, whose hostnames are `prefix` and their index. No process is started
-    /// yet. A hostname selects its machine's random numbers, so another prefix changes every run.
-    pub(crate) fn named(prefix: &str, world: Settings, count: usize, observer: Observer) -> Self {
+    /// Creates `count` machines, whose hostnames are `node` and their index. No process is started
+    /// yet. A hostname selects its machine's random numbers, so other names would change every run.
+    pub(crate) fn observed(world: Settings, count: usize, observer: Observer) -> Self {
         let mut simulation = Simulation::new(world);
-        let machine = |at| Machine::new(&mut simulation, &format!("{prefix}{at}"), machine_of(at));
+        let machine = |at| Machine::new(&mut simulation, &format!("node{at}"), machine_of(at));
         Self {
             machines: (0..count).map(machine).collect(),
             simulation,
@@ -67,11 +67,9 @@ impl SimCluster {
         }
     }
 
-    /// Creates `count` machines for members of the counting service.
+    /// Creates `count` machines for members with any service.
     pub(crate) fn new(world: Settings, count: usize) -> Self {
-        // The role counter stands in for those of the service, because every member has one.
-        let role = taranis_transport::counters::type_id::CLUSTER_NODE_ROLE;
-        Self::named("node", world, count, Observer::of_counter(count, role))
+        Self::observed(world, count, Observer::of_any_service(count))
     }
 
     /// Starts a member whose components `add` adds, and observes it.

@@ -18,7 +18,10 @@ use super::{
 use crate::{
     admin::local::{ELECTED, LEADER, driver_counters},
     client::ClusterContext,
-    demo::{CounterTypes, ServiceState},
+    demo::{
+        ServiceState,
+        auction::{COUNT_TYPE, DIGEST_TYPE, POSITION_TYPE},
+    },
     module::transfer_toggle,
 };
 
@@ -31,7 +34,8 @@ pub(super) const WATCHED: usize = 2_048;
 
 /// Reads the counters of all members.
 pub(crate) struct Observer {
-    types: CounterTypes,
+    /// The types of the counters with the service's count, digest and log position.
+    types: [i32; 3],
     members: Vec<Option<MemberCounters>>,
     /// What the members showed at the last look.
     seen: Vec<Option<MemberState>>,
@@ -72,17 +76,25 @@ pub(crate) struct MemberState {
 }
 
 impl Observer {
-    pub(super) fn new(members: usize, types: CounterTypes) -> Self {
+    /// Creates an observer for members that run the auction.
+    pub(super) fn new(members: usize) -> Self {
         Self {
-            types,
+            types: [COUNT_TYPE, DIGEST_TYPE, POSITION_TYPE],
             members: (0..members).map(|_| None).collect(),
             seen: vec![None; members],
             rules: Rules::new(members),
         }
     }
 
-    pub(super) const fn types(&self) -> CounterTypes {
-        self.types
+    /// Creates an observer for services that have no counters. It reads the role in their place,
+    /// because every member has one, so [`MemberState::service`] means nothing.
+    #[cfg(test)]
+    pub(super) fn of_any_service(members: usize) -> Self {
+        let types = [type_id::CLUSTER_NODE_ROLE; 3];
+        Self {
+            types,
+            ..Self::new(members)
+        }
     }
 
     /// Opens the new CnC file of a member that has just started.
@@ -275,16 +287,16 @@ impl MemberState {
     }
 }
 
-fn handles(counters: &CountersReader, types: CounterTypes) -> Option<Handles> {
+fn handles(counters: &CountersReader, [count, digest, position]: [i32; 3]) -> Option<Handles> {
     let of = |type_id: i32| {
         let counter = counters.iter().find(|one| one.type_id() == type_id)?;
         counters.readable(counter.id())
     };
     Some(Handles {
         // The service's counters are allocated last, so look for them first.
-        count: of(types.count)?,
-        digest: of(types.digest)?,
-        position: of(types.position)?,
+        count: of(count)?,
+        digest: of(digest)?,
+        position: of(position)?,
         role: of(type_id::CLUSTER_NODE_ROLE)?,
         election: of(type_id::ELECTION_STATE)?,
         commit_position: of(type_id::COMMIT_POSITION)?,
@@ -292,24 +304,4 @@ fn handles(counters: &CountersReader, types: CounterTypes) -> Option<Handles> {
         snapshots: of(type_id::SNAPSHOT_COUNT)?,
         timer_workload: TimerWorkloadCounters::find(counters),
     })
-}
-
-/// The observers of the scenes, whose services lack the counters of an application.
-#[cfg(test)]
-impl Observer {
-    /// Creates an observer for services that have no counters. It reads the commit position in
-    /// their place, so [`MemberState::service`] means nothing.
-    pub(crate) fn of_any_service(members: usize) -> Self {
-        Self::of_counter(members, type_id::COMMIT_POSITION)
-    }
-
-    /// Creates an observer that reads this type of counter in place of each of the service's.
-    pub(super) fn of_counter(members: usize, type_id: i32) -> Self {
-        let types = CounterTypes {
-            count: type_id,
-            digest: type_id,
-            position: type_id,
-        };
-        Self::new(members, types)
-    }
 }

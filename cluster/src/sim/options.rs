@@ -1,6 +1,6 @@
 //! The options of a simulation run.
 
-use crate::{demo::Application, service::ClusteredService};
+use crate::service::ClusteredService;
 
 /// Options of one run.
 #[derive(Clone, Copy, Debug)]
@@ -13,8 +13,7 @@ pub struct Options {
     pub members: usize,
     /// The zero-based index of a bid in which one payload bit is flipped, if any.
     pub flipped: Option<usize>,
-    /// Describes the service's message format and counters.
-    pub application: Application,
+
     /// Creates a member's service.
     pub service: fn() -> Box<dyn ClusteredService>,
 }

@@ -7,7 +7,7 @@ use std::fs;
 use taranis_cluster::demo;
 use taranis_runtime::testing::{FreshDir, peer::Java};
 
-use crate::{application::auction, harness::TIMEOUT, layouts::options};
+use crate::{harness::TIMEOUT, layouts::options};
 
 const PROGRAM: &str = "tests/peers/NodeModules.java";
 const BIDS: u32 = 5_000;
@@ -24,7 +24,7 @@ fn with_java_consensus_modules_the_demo_kills_a_leader_and_verifies() {
     java.ready(TIMEOUT).unwrap();
     let options = options(&fresh, &["cluster.module=none"], BIDS);
     let mut output = Vec::new();
-    let result = demo::run(&options, &auction(), &mut output);
+    let result = demo::run(&options, &mut output);
     let output = String::from_utf8(output).unwrap();
     let module_logs: Vec<_> = (0..3)
         .map(|node| {

@@ -6,8 +6,6 @@ use std::{fs, os::unix::fs::PermissionsExt as _};
 use taranis_cluster::demo::{self, Options, Sizes};
 use taranis_runtime::testing::FreshDir;
 
-use crate::application::auction;
-
 const BIDS: u32 = 1_000;
 const BIDS_PER_SECOND: u32 = 2_000;
 
@@ -40,7 +38,7 @@ fn verifies_with(mode: &str) {
     let mode = format!("process.threading_mode={mode}");
     let options = options(&fresh, &[&mode], BIDS);
     let mut output = Vec::new();
-    let result = demo::run(&options, &auction(), &mut output);
+    let result = demo::run(&options, &mut output);
     let output = String::from_utf8(output).unwrap();
     let report = result.unwrap_or_else(|error| panic!("{error}\n{output}"));
     assert!(report.verdict.holds(), "{}\n{output}", report.to_text());

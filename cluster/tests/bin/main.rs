@@ -32,5 +32,3 @@ mod start_up;
 mod stat;
 mod users;
 mod watching;
-
-use taranis_cluster::demo::auction::application;

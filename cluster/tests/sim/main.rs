@@ -14,7 +14,7 @@ use std::{
     process::{Command, Output},
 };
 
-use taranis_cluster::demo::auction::{self, application};
+use taranis_cluster::demo::auction;
 use tempfile::NamedTempFile;
 
 fn taranis_sim(arguments: &str) -> Output {

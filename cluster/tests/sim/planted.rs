@@ -10,10 +10,7 @@ use taranis_cluster::{
 use taranis_runtime::mem::counters::AtomicCounter;
 use taranis_transport::counters::type_id;
 
-use crate::{
-    application::auction,
-    auction::{Auction, COUNT_TYPE, POSITION_TYPE},
-};
+use crate::auction::{Auction, COUNT_TYPE, POSITION_TYPE};
 
 const LEADER: i64 = 2;
 
@@ -101,7 +98,7 @@ fn usurp(cluster: &Cluster<'_>, terms: i64) {
 fn found(members: usize, service: fn() -> Box<dyn ClusteredService>) -> SimError {
     let text = format!("voters {members}\nbids 60\nat 500ms clock-step for 300ms");
     let plan = Plan::parse("plan", &text).unwrap();
-    run_plan(&plan, auction(), service, None).0.unwrap_err()
+    run_plan(&plan, service, None).0.unwrap_err()
 }
 
 /// Asserts that the run reports an invariant violation that contains `expected`.
@@ -126,7 +123,6 @@ fn found_in_the_world(bug: Bug, first_seed: u64, expected: &str) {
             bids: 120,
             members: 3,
             flipped: None,
-            application: auction(),
             service: || Box::new(Auction::new()),
         };
         match sim::run_planted(&options, Some(bug), None) {
@@ -142,7 +138,7 @@ fn found_in_the_world(bug: Bug, first_seed: u64, expected: &str) {
 fn found_with_plan(text: impl Fn(u64) -> String, expected: &str) {
     let finds = |number| {
         let plan = Plan::parse("plan", &text(number)).unwrap();
-        let (outcome, _) = run_plan(&plan, auction(), || Box::new(Auction::new()), None);
+        let (outcome, _) = run_plan(&plan, || Box::new(Auction::new()), None);
         outcome.is_err_and(|it| it.to_string().contains(expected))
     };
     assert!((1..=30).any(finds), "no plan reported `{expected}`");

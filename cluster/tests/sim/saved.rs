@@ -8,7 +8,7 @@ use std::{
 
 use taranis_cluster::sim::{plan::Plan, scenario::run_plan};
 
-use crate::{application::auction, auction::Auction};
+use crate::auction::Auction;
 
 /// About twice as many as the busiest plan needs.
 const ROUNDS_PER_MS_MAX: u64 = 50;
@@ -132,7 +132,7 @@ fn skipped_kinds(report: &str) -> impl Iterator<Item = (&str, bool)> {
 /// Runs a plan that must pass, and returns its report of coverage and its virtual milliseconds.
 fn report_of(name: &str, text: &str) -> (String, u64) {
     let plan = Plan::parse(name, text).unwrap();
-    let (outcome, coverage) = run_plan(&plan, auction(), || Box::new(Auction::new()), None);
+    let (outcome, coverage) = run_plan(&plan, || Box::new(Auction::new()), None);
     let took_ms = outcome.unwrap_or_else(|it| panic!("{name}: {it}")).took_ns / 1_000_000;
     (coverage.to_string(), took_ms)
 }

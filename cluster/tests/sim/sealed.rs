@@ -6,7 +6,7 @@ use std::process::Command;
 use taranis_cluster::sim::{self, Options};
 use taranis_runtime::testing::sealed::{leave, seal};
 
-use crate::{application::auction, auction::Auction};
+use crate::auction::Auction;
 
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=5;
 
@@ -18,7 +18,6 @@ fn child_that_runs_a_cluster() {
         bids: 60,
         members: 3,
         flipped: None,
-        application: auction(),
         service: || Box::new(Auction::new()),
     };
     seal();

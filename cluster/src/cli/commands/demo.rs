@@ -7,7 +7,6 @@ use clap::Args;
 use taranis_runtime::signals::Signals;
 
 use crate::{
-    cli::commands::application::auction,
     demo::{self, DemoError, Options, Sizes},
     program::number,
 };
@@ -76,8 +75,8 @@ impl Demo {
             signals: Some(signals),
         };
         let verdict = match self.minutes {
-            Some(minutes) => demo::soak(&options, minutes, &auction(), &mut io::stdout())?.verdict,
-            None => demo::run_with_replacement(&options, &auction(), &mut io::stdout())?.verdict,
+            Some(minutes) => demo::soak(&options, minutes, &mut io::stdout())?.verdict,
+            None => demo::run_with_replacement(&options, &mut io::stdout())?.verdict,
         };
         Ok(if verdict.holds() {
             ExitCode::SUCCESS

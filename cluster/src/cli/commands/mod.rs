@@ -37,10 +37,7 @@ use std::process::ExitCode;
 
 use crate::{
     admin::output::{Cell, Table},
-    demo::{
-        DemoError,
-        auction::{self, application},
-    },
+    demo::{DemoError, auction},
     node::NodeError,
     program::{CliOutput, log::begin_logging, member_files},
 };

@@ -23,7 +23,7 @@ use taranis_runtime::{
 
 use crate::{
     admin::output::Progress,
-    cli::commands::{CLI, application::auction, auction::Auction},
+    cli::commands::{CLI, auction::Auction},
     node::NodeError,
     program::number,
     sim::{
@@ -282,7 +282,7 @@ fn run(plan: &Plan, trace: Trace) -> Run {
     let plan = plan.clone();
     watched(CHECK_INTERVAL, move |virtual_ns| {
         let sink = sink(virtual_ns, trace);
-        run_plan(&plan, auction(), || Box::new(Auction::new()), Some(sink))
+        run_plan(&plan, || Box::new(Auction::new()), Some(sink))
     })
 }
 

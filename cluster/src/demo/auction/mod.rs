@@ -6,7 +6,6 @@
 //!
 //! This is the service of the demo, the simulator and `taranis node`. It uses only the public API.
 
-pub mod application;
 pub mod bid;
 mod query;
 mod remembered;

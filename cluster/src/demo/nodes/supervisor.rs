@@ -13,7 +13,6 @@ use super::{
 use crate::{
     consensus::members::Member,
     demo::{
-        application::Application,
         client::{Client, Session},
         error::DemoError,
         load::Load,
@@ -35,7 +34,6 @@ pub(crate) const WAIT_NS: i64 = 1_000_000;
 /// The supervisor that starts and monitors the demo's nodes.
 pub(crate) struct Supervisor<'a> {
     pub(crate) options: &'a Options,
-    pub(crate) application: &'a Application,
     pub(crate) narrator: Narrator<'a>,
     pub(crate) nodes: Nodes,
     /// The ids of the nodes that are the cluster's members now.
@@ -51,13 +49,12 @@ pub(crate) struct Supervisor<'a> {
 impl<'a> Supervisor<'a> {
     /// Creates a supervisor without starting any nodes.
     pub(crate) fn new(
-        (options, application): (&'a Options, &'a Application),
+        options: &'a Options,
         output: &'a mut dyn Write,
         client: &'a mut Client,
     ) -> Self {
         Self {
             options,
-            application,
             narrator: Narrator::new(output),
             nodes: Nodes::new(&options.program),
             members: (0..NODES).collect(),
@@ -109,10 +106,8 @@ impl<'a> Supervisor<'a> {
             }
             self.nodes
                 .add(&directories.node(member), &settings.to_toml())?;
-            self.views.push(CounterView::new(
-                &directories.aeron(member),
-                self.application.counters,
-            ));
+            self.views
+                .push(CounterView::new(&directories.aeron(member)));
             let pid = self.nodes.start(member)?;
             self.pids.push(pid);
             self.print_event(&format!("node {member} started, process {pid}"))?;

@@ -8,7 +8,10 @@ use taranis_transport::counters::type_id;
 use crate::{
     admin::local::{ELECTED, LEADER},
     consensus::protocol::Code,
-    demo::{application::CounterTypes, verify::ServiceState},
+    demo::{
+        auction::{COUNT_TYPE, DIGEST_TYPE, POSITION_TYPE},
+        verify::ServiceState,
+    },
     module::{MemberRole, monitoring::statistics::MEMBER_ROLE},
     program::local_node::counters_of,
 };
@@ -20,7 +23,6 @@ const ROLES: [&str; 3] = ["follower", "candidate", "leader"];
 #[derive(Debug)]
 pub(crate) struct CounterView {
     aeron_dir: PathBuf,
-    types: CounterTypes,
     /// The id of the process that currently owns the directory, and its counters.
     opened: Option<(u32, CountersReader)>,
 }
@@ -37,10 +39,9 @@ pub(crate) struct NodeCounters {
 }
 
 impl CounterView {
-    pub(crate) fn new(aeron_dir: &Path, types: CounterTypes) -> Self {
+    pub(crate) fn new(aeron_dir: &Path) -> Self {
         Self {
             aeron_dir: aeron_dir.to_owned(),
-            types,
             opened: None,
         }
     }
@@ -66,20 +67,18 @@ impl CounterView {
             return NodeCounters::default();
         };
         let mut shown = NodeCounters::default();
-        let (mut count, mut digest, mut position) = (None, None, None);
-        let types = self.types;
+        let (mut digest, mut position) = (None, None);
         // The service updates its bid count after its digest and position, so read the count first.
-        if let Some(counter) = counters.iter().find(|one| one.type_id() == types.count) {
-            count = Some(counter.value());
-        }
+        let count = counters.iter().find(|one| one.type_id() == COUNT_TYPE);
+        let count = count.map(|counter| counter.value());
         for counter in counters.iter() {
             let value = Counter::value(&counter);
             match counter.type_id() {
                 type_id::CLUSTER_NODE_ROLE => shown.role = Some(value),
                 type_id::ELECTION_STATE => shown.election = Some(value),
                 type_id::COMMIT_POSITION => shown.commit_position = Some(value),
-                id if id == types.digest => digest = Some(value),
-                id if id == types.position => position = Some(value),
+                DIGEST_TYPE => digest = Some(value),
+                POSITION_TYPE => position = Some(value),
                 MEMBER_ROLE => {
                     let (voters, all) = shown.voters.get_or_insert((0, 0));
                     *voters += usize::from(value == MemberRole::Voter as i64);

@@ -178,7 +178,7 @@ pub(super) fn restore(scenario: Scenario<'_>) -> Result<(), SimError> {
 /// Checks that a restored member comes to lead, with the cluster's state and all that was `reported`.
 fn check_restored(nodes: &mut Nodes<'_>, at: usize, reported: i64) -> Result<(), SimError> {
     let cluster = &mut nodes.cluster;
-    let mut observer = Observer::new(1, cluster.observer.types());
+    let mut observer = Observer::new(1);
     observer.on_start(0, &cluster.simulation.names(cluster.host(at)));
     let deadline_ns = cluster.now_ns() + super::TIMEOUT_NS;
     let bids = cluster.observer.rules.bids_up_to(reported);

@@ -12,7 +12,7 @@ use taranis_runtime::{config::Nanos, cycle::Rng};
 use super::{nodes::Nodes, settings};
 use crate::{
     client::{ClusterContext, Cursor},
-    demo::{Application, Sizes, bids::Bids, workload::Workload},
+    demo::{Sizes, bids::Bids, workload::Workload},
     sim::{
         bug::Bug,
         configs,
@@ -70,13 +70,9 @@ pub(super) struct Clients<'p> {
 }
 
 impl<'p> Clients<'p> {
-    pub(super) fn start(
-        plan: &'p Plan,
-        nodes: &mut Nodes<'_>,
-        application: Application,
-    ) -> Result<Self, SimError> {
+    pub(super) fn start(plan: &'p Plan, nodes: &mut Nodes<'_>) -> Result<Self, SimError> {
         let (min, max) = (32, plan.shape.bid_length);
-        let workload = Workload::new(application, Sizes { min, max })
+        let workload = Workload::new(Sizes { min, max })
             .flipping(plan.flipped)
             .repeating(plan.has(Feature::Zeros));
         let context = ClusterContext {

@@ -273,20 +273,13 @@ fn compare(scenario: &mut Scenario<'_>, election_ns: u64) -> Result<Outcome, Sim
         coverage,
         ..
     } = scenario;
-    let states: Vec<_> = plan
-        .members()
-        .map(|it| Some(nodes.shown(it)?.service))
-        .collect();
+    let state_of = |member| nodes.shown(member).map(|it| it.service);
+    let states: Vec<_> = plan.members().map(state_of).enumerate().collect();
     let (bids, cluster) = (
         clients.done.take().expect("it was waited for"),
         &nodes.cluster,
     );
-    let mut broken = verify(
-        &bids,
-        (&clients.workload.application(), &clients.workload),
-        &states,
-    )
-    .differences;
+    let mut broken = verify(&bids, &clients.workload, &states).differences;
     broken.extend(plan.members().filter_map(|member| {
         let problem = Problem::of(cluster.observer.counter(member, Area::History.type_id())?)?;
         (problem != Cause::ReplayUnchecked.into()).then(|| format!("member {member}: {problem}"))
@@ -312,7 +305,7 @@ fn compare(scenario: &mut Scenario<'_>, election_ns: u64) -> Result<Outcome, Sim
     if clients.held_up > 0 {
         coverage.on_branch(Branch::EgressBackPressured);
     }
-    let state = states.into_iter().flatten().next();
+    let state = states.into_iter().find_map(|(_, state)| state);
     Ok(Outcome {
         seed: plan.seed,
         hash: cluster.simulation.hash(),

@@ -39,7 +39,7 @@ use super::{
     options::Options,
     plan::{Constraints, Fault, Feature, Kind, Plan},
 };
-use crate::{demo::Application, service::ClusteredService, testing::text_of_panic};
+use crate::{service::ClusteredService, testing::text_of_panic};
 
 /// The timeout of each wait in the scenario, in virtual time.
 const TIMEOUT_NS: u64 = 60_000_000_000;
@@ -74,21 +74,21 @@ pub fn run_planted(
         bug,
     };
     let plan = Plan::draw(options.seed, &constraints);
-    run_plan(&plan, options.application, options.service, trace).0
+    run_plan(&plan, options.service, trace).0
 }
 
-/// Runs a plan with a service, and also returns what the run has reached.
+/// Runs a plan, and also returns what the run has reached. The service must have the auction's messages
+/// and counters.
 pub fn run_plan(
     plan: &Plan,
-    application: Application,
     service: fn() -> Box<dyn ClusteredService>,
     trace: Option<Sink>,
 ) -> (Result<Outcome, SimError>, Coverage) {
     let mut coverage = Coverage::of_one_run();
     // Unwinding is safe: all state of the run is dropped, except the trace and some counts.
     let outcome = catch_unwind(AssertUnwindSafe(|| {
-        let nodes = Nodes::new(plan, application.counters, service, trace)?;
-        Scenario::begin(plan, nodes, application, &mut coverage)?.run()
+        let nodes = Nodes::new(plan, service, trace)?;
+        Scenario::begin(plan, nodes, &mut coverage)?.run()
     }));
     let outcome = outcome.unwrap_or_else(|it| Err(SimError::Panicked(text_of_panic(&*it))));
     (outcome, coverage)
@@ -116,12 +116,11 @@ impl<'p> Scenario<'p> {
     fn begin(
         plan: &'p Plan,
         mut nodes: Nodes<'p>,
-        application: Application,
         coverage: &'p mut Coverage,
     ) -> Result<Self, SimError> {
         Ok(Self {
             plan,
-            clients: Clients::start(plan, &mut nodes, application)?,
+            clients: Clients::start(plan, &mut nodes)?,
             nodes,
             budget: Budget::new(plan),
             backup: BackupCheck::new(plan),

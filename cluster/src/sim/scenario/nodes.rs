@@ -12,7 +12,6 @@ use super::{faults::Active, links, settings};
 use crate::{
     admin::local::driver_counters,
     consensus::roster::{Roster, RosterVersion},
-    demo::CounterTypes,
     module::monitoring::counters::SERVICE_VERSION,
     node::{ModuleChoice, NodeSettings, simulated::Machine},
     service::ClusteredService,
@@ -121,12 +120,11 @@ pub(super) enum Disk {
 impl<'p> Nodes<'p> {
     pub(super) fn new(
         plan: &'p Plan,
-        counters: CounterTypes,
         service: fn() -> Box<dyn ClusteredService>,
         trace: Option<Sink>,
     ) -> Result<Self, SimError> {
-        let (count, observer) = (plan.backup() + 1, Observer::new(plan.backup(), counters));
-        let mut cluster = SimCluster::named("node", settings::world(plan), count, observer);
+        let (count, observer) = (plan.backup() + 1, Observer::new(plan.backup()));
+        let mut cluster = SimCluster::observed(settings::world(plan), count, observer);
         let (simulation, machines) = (&mut cluster.simulation, &mut cluster.machines);
         if let Some(trace) = trace {
             simulation.trace_to(trace);

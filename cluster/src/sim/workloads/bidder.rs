@@ -17,7 +17,11 @@ use super::reader::Reader;
 use crate::{
     client::{ClusterContext, ClusterError, ClusterSession, Connect, Egress, State},
     consensus::identity::Identity,
-    demo::{Application, bids::Bids, schedule::Schedule, workload::Workload},
+    demo::{
+        bids::Bids,
+        schedule::Schedule,
+        workload::{Workload, decode_answer},
+    },
     sim::checks::linearizability::RealTimeOrder,
 };
 
@@ -69,7 +73,6 @@ pub(crate) enum ClientCommand {
 pub(crate) struct Bidder {
     aeron: Aeron,
     context: ClusterContext,
-    application: Application,
     workload: Workload,
     count: usize,
     /// The commands to send whose time has not come.
@@ -105,12 +108,10 @@ impl Bidder {
         events: Sender<ClientEvent>,
         commands: Receiver<ClientCommand>,
     ) -> Self {
-        let application = workload.application();
         Self {
-            reader: Reader::new(application, 0),
+            reader: Reader::new(0),
             aeron,
             context,
-            application,
             workload,
             count,
             load: VecDeque::new(),
@@ -129,7 +130,7 @@ impl Bidder {
 
     /// Makes the client also read on the members with the ids `0..members`.
     pub(crate) fn read_on(&mut self, members: usize) {
-        self.reader = Reader::new(self.application, members);
+        self.reader = Reader::new(members);
     }
 
     fn report(&self, heard: ClientEvent) {
@@ -236,7 +237,7 @@ impl Bidder {
         let Some(bids) = &mut self.bids else {
             return session.poll(now, |_| {});
         };
-        let (answer, before) = (self.application.answer, bids.acknowledged());
+        let before = bids.acknowledged();
         let mut has_new_leader = false;
         // Read the leader's id before polling. If this poll announces a new leader, its answers
         // still come from the old one, because no bid has been sent to the new one yet.
@@ -244,10 +245,10 @@ impl Bidder {
         let (mut latest, mut violations) = (None, Vec::new());
         let polled = session.poll(now, |egress| match egress {
             Egress::Message { payload, .. } => {
-                if let Some(answered) = answer(payload) {
-                    bids.on_answer(answered.id, answered.number, now.mono_ns);
-                    violations.extend(self.order.on_answer(answered.id, answered.number));
-                    latest = latest.max(usize::try_from(answered.id).ok());
+                if let Some((id, number)) = decode_answer(payload) {
+                    bids.on_answer(id, number, now.mono_ns);
+                    violations.extend(self.order.on_answer(id, number));
+                    latest = latest.max(usize::try_from(id).ok());
                 }
             }
             Egress::NewLeader { .. } => has_new_leader = true,

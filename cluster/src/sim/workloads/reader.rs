@@ -11,7 +11,7 @@ use taranis_runtime::clock::Now;
 use super::bidder::ClientEvent;
 use crate::{
     client::{ClusterError, ClusterSession, Level, QueryOptions},
-    demo::Application,
+    demo::workload::{decode_answer, request},
     sim::checks::linearizability::RealTimeOrder,
 };
 
@@ -27,7 +27,6 @@ const PENDING_MAX: usize = 1_024;
 
 /// Sends reads, and checks their answers.
 pub(crate) struct Reader {
-    application: Application,
     members: Vec<MemberReads>,
     pending: VecDeque<Read>,
     session_id: i64,
@@ -57,9 +56,8 @@ struct Read {
 
 impl Reader {
     /// Creates a reader of the members with the ids `0..members`.
-    pub(crate) fn new(application: Application, members: usize) -> Self {
+    pub(crate) fn new(members: usize) -> Self {
         Self {
-            application,
             members: vec![MemberReads::default(); members],
             pending: VecDeque::new(),
             session_id: -1,
@@ -135,7 +133,7 @@ impl Reader {
             (Level::Linearizable, greatest)
         };
         let options = QueryOptions::default().with_member(member as i32);
-        let query = (self.application.request)(self.sent, 0, 0);
+        let query = request(self.sent, 0, 0);
         let offered = session
             .queries()
             .offer(options.with_level(level), &query, now);
@@ -163,8 +161,7 @@ impl Reader {
             return Ok(());
         };
         let (member, level, required) = (read.member, read.level, read.required);
-        let answered = (self.application.answer)(answer);
-        let number = answered.ok_or("the answer to a read is malformed")?.number;
+        let (_, number) = decode_answer(answer).ok_or("the answer to a read is malformed")?;
         if number < required {
             return Err(format!(
                 "a read is stale: member {member} answered a read at {level:?} with {number} bids, \

@@ -3,15 +3,12 @@
 
 use super::*;
 
-/// Starts members with one service each. The observer reports each member's counter of type
-/// `counter_type` in place of the service's message count.
+/// Starts members with one service each.
 fn start<S: ClusteredService + 'static>(
     members: usize,
-    counter_type: i32,
     mut service: impl FnMut() -> S,
 ) -> SimCluster {
-    let observer = Observer::of_counter(members, counter_type);
-    let mut cluster = SimCluster::named("node", configs::world(5), members, observer);
+    let mut cluster = SimCluster::new(configs::world(5), members);
     for member in 0..members {
         let settings = configs::node(&configs::members(members), member, ThreadingMode::Dedicated);
         cluster.start(member, &settings, service());
@@ -55,7 +52,7 @@ impl ClusteredService for Ticking {
 #[test]
 fn a_thread_that_has_nothing_to_do_wakes_for_the_next_timer() {
     let (late, late_receiver): (_, Receiver<i64>) = channel();
-    let mut cluster = start(1, type_id::CLUSTER_NODE_ROLE, || Ticking {
+    let mut cluster = start(1, || Ticking {
         deadline: 0,
         late: late.clone(),
     });
@@ -88,13 +85,14 @@ impl ClusteredService for Selfish {
 /// indication of the cause. The other members must therefore report it.
 #[test]
 fn a_service_that_sends_only_where_it_leads_is_named_by_the_others() {
-    let errors = type_id::CONSENSUS_MODULE_ERRORS;
-    let mut cluster = start(3, errors, || Selfish);
+    let mut cluster = start(3, || Selfish);
     cluster.watch(10 * MS, 20 * SECOND_NS, |it| it.leader().is_some());
     cluster.run_for(SECOND_NS);
     let leader = cluster.leader().unwrap();
     for member in 0..3 {
-        let errors = cluster.state(member).service.count;
-        assert_eq!(errors, i64::from(member != leader), "member {member}");
+        let errors = cluster
+            .observer
+            .counter(member, type_id::CONSENSUS_MODULE_ERRORS);
+        assert_eq!(errors, Some(i64::from(member != leader)), "member {member}");
     }
 }

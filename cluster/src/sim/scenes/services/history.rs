@@ -113,9 +113,8 @@ extends!(Scene, cluster: SimCluster);
 impl Scene {
     /// Starts all members, and lets them run for a second after their election.
     fn start(size: usize, build: &Build, set: fn(&mut NodeSettings)) -> Self {
-        let observer = Observer::of_any_service(size);
         let mut scene = Self {
-            cluster: SimCluster::named("node", configs::world(1), size, observer),
+            cluster: SimCluster::new(configs::world(1), size),
             size,
             set,
             faults: String::new(),

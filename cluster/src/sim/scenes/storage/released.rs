@@ -13,10 +13,7 @@ use taranis_runtime::{
 use super::*;
 use crate::{
     consensus::codecs::callers::CallerRecord,
-    demo::{
-        ServiceState,
-        auction::{Auction, application::auction},
-    },
+    demo::{ServiceState, auction::Auction},
     storage::recording_log::layout::NO_SERVICE,
 };
 
@@ -61,7 +58,7 @@ fn start_released() -> RosterStage {
     kept::unpack(RELEASED, unpacked.path()).unwrap();
     let mut stage = RosterStage::new(1, &VOTERS);
     stage.service = |_| Box::new(Auction::new());
-    stage.cluster.observer = Observer::new(MACHINES, auction().counters);
+    stage.cluster.observer = Observer::new(MACHINES);
     stage.set = |settings| {
         let id = settings.cluster.context.member_id;
         let encryption = &mut settings.encryption;
