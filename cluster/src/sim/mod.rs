@@ -16,7 +16,8 @@
 //! messages from the services to the cluster.
 //!
 //! The seed also determines delays, packet loss, the order of duty cycles, and the fate of writes in
-//! flight. The simulation uses no real sockets, files or clocks. Start with [`run`].
+//! flight. The simulation uses no real sockets, files or clocks. Start with
+//! [`scenario::run_plan`].
 
 mod attacker;
 mod bug;
@@ -29,7 +30,6 @@ mod encryption;
 mod error;
 mod machine;
 mod observer;
-mod options;
 pub mod plan;
 mod roster;
 pub mod scenario;
@@ -40,6 +40,5 @@ mod workloads;
 
 pub use bug::Bug;
 pub use error::SimError;
-pub use options::Options;
-pub use scenario::{Outcome, run, run_planted};
+pub use scenario::Outcome;
 pub use workloads::timer_workload::{TimerWorkload, TimerWorkloadCounters, TimerWorkloadState};

@@ -5,7 +5,11 @@ use taranis_cluster::{
     service::{
         ClientSession, Cluster, ClusteredService, Role, ServiceError, Snapshot, SnapshotReader,
     },
-    sim::{self, Bug, Options, SimError, plan::Plan, scenario::run_plan},
+    sim::{
+        Bug, SimError,
+        plan::{Constraints, Plan},
+        scenario::run_plan,
+    },
 };
 use taranis_runtime::mem::counters::AtomicCounter;
 use taranis_transport::counters::type_id;
@@ -117,15 +121,15 @@ fn breaks(members: usize, service: fn() -> Box<dyn ClusteredService>, expected: 
 fn found_in_the_world(bug: Bug, first_seed: u64, expected: &str) {
     assert_eq!(bug.to_string().parse(), Ok(bug));
     let mut others = Vec::new();
+    let constraints = Constraints {
+        voters: Some(3),
+        bids: Some(120),
+        flipped: None,
+        bug: Some(bug),
+    };
     for seed in first_seed..first_seed + 100 {
-        let options = Options {
-            seed,
-            bids: 120,
-            members: 3,
-            flipped: None,
-            service: || Box::new(Auction::new()),
-        };
-        match sim::run_planted(&options, Some(bug), None) {
+        let plan = Plan::draw(seed, &constraints);
+        match run_plan(&plan, || Box::new(Auction::new()), None).0 {
             Err(found) if found.to_string().contains(expected) => return,
             other => others.extend(other.err()),
         }

@@ -3,7 +3,10 @@
 
 use std::process::Command;
 
-use taranis_cluster::sim::{self, Options};
+use taranis_cluster::sim::{
+    plan::{Constraints, Plan},
+    scenario::run_plan,
+};
 use taranis_runtime::testing::sealed::{leave, seal};
 
 use crate::auction::Auction;
@@ -13,17 +16,20 @@ const SEEDS: std::ops::RangeInclusive<u64> = 1..=5;
 #[test]
 #[ignore = "run by the test below, in a process of its own"]
 fn child_that_runs_a_cluster() {
-    let options = |seed| Options {
-        seed,
-        bids: 60,
-        members: 3,
-        flipped: None,
-        service: || Box::new(Auction::new()),
+    let constraints = Constraints {
+        voters: Some(3),
+        bids: Some(60),
+        ..Constraints::default()
+    };
+    let run = |seed| {
+        run_plan(
+            &Plan::draw(seed, &constraints),
+            || Box::new(Auction::new()),
+            None,
+        )
     };
     seal();
-    let is_good = SEEDS
-        .into_iter()
-        .all(|seed| sim::run(&options(seed), None).is_ok());
+    let is_good = SEEDS.into_iter().all(|seed| run(seed).0.is_ok());
     leave(if is_good { 42 } else { 1 });
 }
 

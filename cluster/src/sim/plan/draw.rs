@@ -27,15 +27,15 @@ const COMMON: [Kind; 3] = [Kind::Kill, Kind::PowerCut, Kind::Snapshot];
 
 /// What the caller fixes in a drawn plan. The default is nothing.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Constraints {
+pub struct Constraints {
     /// The number of voters, from 1 to 5.
-    pub(crate) voters: Option<usize>,
+    pub voters: Option<usize>,
     /// The number of bids, at least 10.
-    pub(crate) bids: Option<usize>,
+    pub bids: Option<usize>,
     /// The index of a bid in which one bit is flipped.
-    pub(crate) flipped: Option<usize>,
+    pub flipped: Option<usize>,
     /// A bug that the run's checks should find.
-    pub(crate) bug: Option<Bug>,
+    pub bug: Option<Bug>,
 }
 
 /// How many voters a drawn fault hits.
@@ -50,7 +50,7 @@ enum Spread {
 
 impl Plan {
     /// Returns the plan of a seed.
-    pub(crate) fn draw(seed: u64, constraints: &Constraints) -> Self {
+    pub fn draw(seed: u64, constraints: &Constraints) -> Self {
         let mut rng = Rng::with_seed(seed ^ PLAN);
         let mut plan = Self {
             seed,

@@ -11,8 +11,9 @@ mod text;
 
 use taranis_runtime::config::{Bytes, Nanos};
 
+pub use self::draw::Constraints;
 pub(super) use self::kind::Kind;
-pub(crate) use self::{draw::Constraints, shrink::shrink_plan};
+pub(crate) use self::shrink::shrink_plan;
 use super::{bug::Bug, configs};
 use crate::node::ThreadingMode;
 

@@ -28,7 +28,6 @@ use self::{
     nodes::Nodes,
 };
 use super::{
-    bug::Bug,
     checks::{
         founding::FoundingCheck,
         overload::{OVERLOAD_WAIT_NS, OverloadCheck, Trouble},
@@ -36,8 +35,7 @@ use super::{
     },
     coverage::{Branch, Coverage},
     error::SimError,
-    options::Options,
-    plan::{Constraints, Fault, Feature, Kind, Plan},
+    plan::{Fault, Feature, Kind, Plan},
 };
 use crate::{service::ClusteredService, testing::text_of_panic};
 
@@ -46,39 +44,11 @@ const TIMEOUT_NS: u64 = 60_000_000_000;
 /// The shortest interval of the work that need not follow every round of duty cycles.
 const TICK_NS: u64 = 1_000_000;
 
-/// Runs the plan that the seed draws. Each event is passed to `trace`, if given.
-///
-/// # Errors
-/// Returns a [`SimError`] if an invariant is violated, a wait times out, or a process fails to
-/// start or exits unexpectedly.
-///
-/// A panic in an agent is caught and returned as [`SimError::Panicked`].
-pub fn run(options: &Options, trace: Option<Sink>) -> Result<Outcome, SimError> {
-    run_planted(options, None, trace)
-}
-
-/// Runs the simulation like `run`, optionally with an injected bug that the run's checks should
-/// detect.
-///
-/// # Errors
-/// The same as for [`run`].
-pub fn run_planted(
-    options: &Options,
-    bug: Option<Bug>,
-    trace: Option<Sink>,
-) -> Result<Outcome, SimError> {
-    let constraints = Constraints {
-        voters: Some(options.members),
-        bids: Some(options.bids),
-        flipped: options.flipped,
-        bug,
-    };
-    let plan = Plan::draw(options.seed, &constraints);
-    run_plan(&plan, options.service, trace).0
-}
-
 /// Runs a plan, and also returns what the run has reached. The service must have the auction's messages
-/// and counters.
+/// and counters. Each event is passed to `trace`, if given.
+///
+/// The outcome is a [`SimError`] if an invariant is violated, a wait times out, or a process fails to
+/// start or exits unexpectedly. A panic in an agent is caught and returned as [`SimError::Panicked`].
 pub fn run_plan(
     plan: &Plan,
     service: fn() -> Box<dyn ClusteredService>,
