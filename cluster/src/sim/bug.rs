@@ -1,7 +1,6 @@
 //! Bugs that can be injected into the simulation, to prove that each of its checks is able to fail.
 
 use std::{
-    fmt,
     net::{IpAddr, SocketAddr},
     ops::RangeBounds,
     str::FromStr,
@@ -17,7 +16,10 @@ use taranis_transport::{
     counters::type_id::{COMMIT_POSITION, LEADERSHIP_TERM_ID},
 };
 
-use super::configs::{self, CLIENT, CONSENSUS_PORT, INGRESS_PORT, LOG_PORT};
+use super::{
+    configs::{self, CLIENT, CONSENSUS_PORT, INGRESS_PORT, LOG_PORT},
+    plan::listed,
+};
 use crate::{
     consensus::codecs::query::Query, module::monitoring::problem::Area, node::simulated::Machine,
 };
@@ -50,94 +52,69 @@ const TYPE_AT: usize = 4;
 /// `Bug::MutedFollowers`.
 const INTACT_REPORTS: usize = 14;
 
-/// A deliberate defect in the simulated environment that the cluster is not designed to tolerate.
-/// There is one for each check of a run, to show that the check can fail.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Bug {
-    /// Disks acknowledge an fsync without performing it. After a power failure, a leader lacks
-    /// committed entries.
-    LyingDisks,
-    /// The network flips a bit in bids sent to followers, so the members' digests differ.
-    FlippedBits,
-    /// The network flips a bit in bids sent to the leader. The members agree with each other, but
-    /// not with the client.
-    FlippedBids,
-    /// The network corrupts timer ids sent to followers, so timers fire that were never scheduled.
-    FlippedTimers,
-    /// The network corrupts the timestamps of timer events, so the timer workload's digests differ.
-    FlippedTimes,
-    /// The network corrupts messages from the services, so they appear to arrive out of order.
-    FlippedTasks,
-    /// The network corrupts all but the first few position reports that followers send to the
-    /// second leader, so a healthy leader is deposed.
-    MutedFollowers,
-    /// Links that were cut still deliver, so a leader that should be isolated answers the client.
-    LeakyCuts,
-    /// Links stay cut after a partition ends, so the wait for a member times out.
-    LastingCuts,
-    /// The leadership term counter stays at the first term, so two members appear to lead that
-    /// term.
-    StuckTerms,
-    /// The commit position counter is reset to zero once it reaches 4,096, so it appears to go
-    /// back.
-    WipedCommits,
-    /// The commit position counter stops at 4,096, so services appear to be ahead of it.
-    LostCommits,
-    /// Each member's process makes a recording that nothing refers to and that is never deleted.
-    StrayRecordings,
-    /// The network replaces the contents of later answers with those of the first, so the history
-    /// is not linearizable.
-    StaleAnswers,
-    /// The network turns linearizable queries into ones that may be stale, so a follower answers
-    /// before it has applied a bid that was already answered.
-    StaleReads,
-    /// The exactly-once client sends an unanswered request again without asking the cluster, so the
-    /// request is applied twice.
-    BlindResends,
-    /// All members have the same key and the same entropy, as if they were resumed from one memory
-    /// snapshot, so they repeat nonces.
-    ClonedMachines,
-    /// The log channel of an encrypted cluster turns its encryption off.
-    PlainLog,
-    /// The counter of commit problems stays at zero, so a leader that cannot commit looks healthy.
-    HiddenStalls,
-    /// The members keep no checksums, while their disks damage their files.
-    UnverifiedDisks,
-    /// A production member's record of its cluster is lost with its data disk, so a founder that
-    /// receives no message from another member founds a second cluster.
-    LostRecords,
-    /// The settings of a production cluster's founder list no other member, so it serves alone.
-    UnlistedMembers,
+listed! {
+    /// A deliberate defect in the simulated environment that the cluster is not designed to tolerate.
+    /// There is one for each check of a run, to show that the check can fail.
+    #[non_exhaustive]
+    pub enum Bug {
+        /// Disks acknowledge an fsync without performing it. After a power failure, a leader lacks
+        /// committed entries.
+        LyingDisks,
+        /// The network flips a bit in bids sent to followers, so the members' digests differ.
+        FlippedBits,
+        /// The network flips a bit in bids sent to the leader. The members agree with each other, but
+        /// not with the client.
+        FlippedBids,
+        /// The network corrupts timer ids sent to followers, so timers fire that were never scheduled.
+        FlippedTimers,
+        /// The network corrupts the timestamps of timer events, so the timer workload's digests differ.
+        FlippedTimes,
+        /// The network corrupts messages from the services, so they appear to arrive out of order.
+        FlippedTasks,
+        /// The network corrupts all but the first few position reports that followers send to the
+        /// second leader, so a healthy leader is deposed.
+        MutedFollowers,
+        /// Links that were cut still deliver, so a leader that should be isolated answers the client.
+        LeakyCuts,
+        /// Links stay cut after a partition ends, so the wait for a member times out.
+        LastingCuts,
+        /// The leadership term counter stays at the first term, so two members appear to lead that
+        /// term.
+        StuckTerms,
+        /// The commit position counter is reset to zero once it reaches 4,096, so it appears to go
+        /// back.
+        WipedCommits,
+        /// The commit position counter stops at 4,096, so services appear to be ahead of it.
+        LostCommits,
+        /// Each member's process makes a recording that nothing refers to and that is never deleted.
+        StrayRecordings,
+        /// The network replaces the contents of later answers with those of the first, so the history
+        /// is not linearizable.
+        StaleAnswers,
+        /// The network turns linearizable queries into ones that may be stale, so a follower answers
+        /// before it has applied a bid that was already answered.
+        StaleReads,
+        /// The exactly-once client sends an unanswered request again without asking the cluster, so the
+        /// request is applied twice.
+        BlindResends,
+        /// All members have the same key and the same entropy, as if they were resumed from one memory
+        /// snapshot, so they repeat nonces.
+        ClonedMachines,
+        /// The log channel of an encrypted cluster turns its encryption off.
+        PlainLog,
+        /// The counter of commit problems stays at zero, so a leader that cannot commit looks healthy.
+        HiddenStalls,
+        /// The members keep no checksums, while their disks damage their files.
+        UnverifiedDisks,
+        /// A production member's record of its cluster is lost with its data disk, so a founder that
+        /// receives no message from another member founds a second cluster.
+        LostRecords,
+        /// The settings of a production cluster's founder list no other member, so it serves alone.
+        UnlistedMembers,
+    }
 }
 
 impl Bug {
-    /// The command-line name of each bug, in declaration order.
-    const NAMES: [(Self, &str); 22] = [
-        (Self::LyingDisks, "lying-disks"),
-        (Self::FlippedBits, "flipped-bits"),
-        (Self::FlippedBids, "flipped-bids"),
-        (Self::FlippedTimers, "flipped-timers"),
-        (Self::FlippedTimes, "flipped-times"),
-        (Self::FlippedTasks, "flipped-tasks"),
-        (Self::MutedFollowers, "muted-followers"),
-        (Self::LeakyCuts, "leaky-cuts"),
-        (Self::LastingCuts, "lasting-cuts"),
-        (Self::StuckTerms, "stuck-terms"),
-        (Self::WipedCommits, "wiped-commits"),
-        (Self::LostCommits, "lost-commits"),
-        (Self::StrayRecordings, "stray-recordings"),
-        (Self::StaleAnswers, "stale-answers"),
-        (Self::StaleReads, "stale-reads"),
-        (Self::BlindResends, "blind-resends"),
-        (Self::ClonedMachines, "cloned-machines"),
-        (Self::PlainLog, "plain-log"),
-        (Self::HiddenStalls, "hidden-stalls"),
-        (Self::UnverifiedDisks, "unverified-disks"),
-        (Self::LostRecords, "lost-records"),
-        (Self::UnlistedMembers, "unlisted-members"),
-    ];
-
     /// Returns whether the bug changes the stores to counters, which the simulator must then watch.
     pub(super) const fn is_in_memory(self) -> bool {
         matches!(
@@ -273,19 +250,13 @@ fn memory(type_id: i32, kept: fn(i64) -> i64) -> Memory {
     })
 }
 
-impl fmt::Display for Bug {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(Self::NAMES[*self as usize].1)
-    }
-}
-
 impl FromStr for Bug {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        let found = Self::NAMES.into_iter().find(|(_, its)| *its == name);
-        found.map(|(bug, _)| bug).ok_or_else(|| {
-            let all = Self::NAMES.map(|(_, name)| name).join(", ");
+        let found = Self::ALL.iter().find(|bug| bug.to_string() == name);
+        found.copied().ok_or_else(|| {
+            let all = Vec::from_iter(Self::ALL.iter().map(Self::to_string)).join(", ");
             format!("`{name}` is not a known bug; expected one of {all}")
         })
     }

@@ -10,7 +10,7 @@ use crate::node::ThreadingMode;
 
 listed! {
     /// Something that Taranis does only after certain faults.
-    enum Branch {
+    pub(crate) enum Branch {
         SnapshotInstalled,
         DamageRepaired,
         /// Recovery has saved the end of a recording that it has cut off.

@@ -4,7 +4,7 @@ use super::{Feature, Plan, listed};
 
 listed! {
     /// What a fault does to its target while it lasts.
-    enum Kind {
+    pub(crate) enum Kind {
         /// The process is killed, and stays down.
         Kill,
         /// The backup stays down for half of the time. Then it is killed again and again, mostly while it copies.

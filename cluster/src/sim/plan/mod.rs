@@ -19,10 +19,10 @@ use crate::node::ThreadingMode;
 
 /// Declares an enum and the list of its variants. A plan names a variant by its name in kebab case.
 macro_rules! listed {
-    ($(#[$meta:meta])* enum $name:ident { $($(#[$doc:meta])* $variant:ident,)* }) => {
+    ($(#[$meta:meta])* $vis:vis enum $name:ident { $($(#[$doc:meta])* $variant:ident,)* }) => {
         $(#[$meta])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub(crate) enum $name {
+        $vis enum $name {
             $($(#[$doc])* $variant,)*
         }
 
@@ -87,7 +87,7 @@ pub(super) struct Shape {
 
 listed! {
     /// Something that only some runs have.
-    enum Feature {
+    pub(crate) enum Feature {
         Roster,
         Learner,
         Backup,
