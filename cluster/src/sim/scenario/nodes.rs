@@ -30,7 +30,6 @@ use crate::{
         roster::{Operator, found, stored_on},
         stray,
         workloads::{
-            extra_load::ExtraLoad,
             neighbour::add_neighbour,
             overload::{Cost, Spent},
             timer_workload::TimerWorkload,
@@ -366,12 +365,8 @@ impl<'p> Nodes<'p> {
             self.all[node].highest_version
         };
         let (spent, blocking) = (Spent::at(&self.flood_cost), self.all[node].blocking.clone());
-        let workload = TimerWorkload::around((self.service)())
-            .with_overload(spent.clone())
-            .with_tally()
-            .with_orders(plan.has(Feature::Gateway))
-            .up_to_version(highest_version)
-            .with_extra_load(ExtraLoad::of(plan));
+        let workload =
+            TimerWorkload::around((self.service)()).for_run(plan, spent.clone(), highest_version);
         let mut service = Some(Box::new(workload) as Box<dyn ClusteredService>);
         let own_process = self.all[node].service.as_mut();
         let own_process = own_process.and_then(|process| Some((process, service.take()?)));

@@ -17,9 +17,12 @@ use super::{
     overload::{self, Spent},
     tally::Tally,
 };
-use crate::service::{
-    ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError, Snapshot,
-    SnapshotReader, SnapshotWriter,
+use crate::{
+    service::{
+        ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError, Snapshot,
+        SnapshotReader, SnapshotWriter,
+    },
+    sim::plan::{Feature, Plan},
 };
 
 /// The counter types for the number of completed tasks and for their digest. Both values are equal
@@ -103,33 +106,18 @@ impl TimerWorkload {
         self
     }
 
-    pub(crate) const fn with_extra_load(mut self, extra_load: ExtraLoad) -> Self {
-        self.extra_load = extra_load;
-        self
-    }
-
-    /// Makes the workload count the requests of an exactly-once client too.
-    pub(crate) fn with_tally(mut self) -> Self {
-        self.tally = Some(Tally::default());
-        self
-    }
-
-    /// Makes the workload apply the orders of a gateway too, if `has_gateway` is set.
-    pub(crate) fn with_orders(mut self, has_gateway: bool) -> Self {
-        self.orders = has_gateway.then(Orders::default);
-        self
-    }
-
-    /// Makes the workload take the messages of a flood too, and add up their time.
-    pub(crate) fn with_overload(mut self, spent: Spent) -> Self {
-        self.spent = Some(spent);
-        self
-    }
-
-    /// Makes the workload support later versions, which compute another digest of their timers.
-    pub(crate) const fn up_to_version(mut self, highest: u16) -> Self {
-        self.highest_version = highest;
-        self
+    /// Adds what a run's other clients need: the requests of an exactly-once client, the orders of the
+    /// plan's gateway, and the messages of a flood, whose time `spent` adds up. The versions after the
+    /// first compute another digest of their timers.
+    pub(crate) fn for_run(self, plan: &Plan, spent: Spent, highest_version: u16) -> Self {
+        Self {
+            extra_load: ExtraLoad::of(plan),
+            tally: Some(Tally::default()),
+            orders: plan.has(Feature::Gateway).then(Orders::default),
+            highest_version,
+            spent: Some(spent),
+            ..self
+        }
     }
 
     fn begin(&mut self, cluster: &mut Cluster<'_>, timestamp: i64) -> Result<(), ServiceError> {
@@ -350,18 +338,18 @@ pub(crate) struct Timer {
     pub(crate) deadline: Option<i64>,
 }
 
-pub(crate) struct Plan {
+pub(crate) struct TimerPlan {
     deadline: i64,
     moved_to: Option<i64>,
     is_called_off: bool,
 }
 
 impl Ledger {
-    pub(crate) fn begin(&mut self, timestamp: i64) -> (i64, Plan) {
+    pub(crate) fn begin(&mut self, timestamp: i64) -> (i64, TimerPlan) {
         self.begun += 1;
         let id = self.begun;
         let deadline = timestamp + id * 7_919 % LATER_MAX;
-        let plan = Plan {
+        let plan = TimerPlan {
             deadline,
             moved_to: (id % 8 == 3 && !self.moves_none).then_some(deadline + LATER_MAX / 2),
             is_called_off: id % 8 == 5,
