@@ -3,15 +3,11 @@
 
 use std::{cell::RefCell, io, path::Path, rc::Rc, sync::Arc};
 
-use taranis_runtime::{
-    config::{ConfigError, Nanos},
-    io::SecretSource,
-    sim::Simulation,
-};
+use taranis_runtime::{config::Nanos, io::SecretSource, sim::Simulation};
 use taranis_transport::driver::encryption::{EncryptionMode, NonceAudit, PrivateKey};
 
-use super::{attacker::Attacker, bug::Bug, error::SimError};
-use crate::node::{NodeError, NodeSettings, environment::Environment, simulated::Machine};
+use super::{attacker::Attacker, bug::Bug, error::SimError, plan::Plan};
+use crate::node::{NodeSettings, environment::Environment, simulated::Machine};
 
 const KEY: &str = "/key";
 const TRUSTED: &str = "/trusted";
@@ -27,30 +23,24 @@ pub(crate) struct Encrypted {
 }
 
 impl Encrypted {
-    /// Gives a key to each of the machines, of which the last is the client's.
+    /// Gives a key to each of the machines, of which the last is the client's, and starts the attacker.
     pub(super) fn set_up(
         simulation: &mut Simulation,
-        machines: &mut [&mut Machine],
-        attacker: Attacker,
-        bug: Option<Bug>,
-    ) -> Result<Self, SimError> {
+        machines: &mut [Machine],
+        plan: &Plan,
+    ) -> Self {
+        let (attacker, bug) = (Attacker::listen(simulation, plan.seed), plan.bug);
         let (is_cloned, client) = (bug == Some(Bug::ClonedMachines), machines.len() - 1);
         let key_file = |at: usize| {
             let group = if at == client { "clients" } else { "members" };
             let number = if is_cloned && at != client { 0 } else { at };
             format!("taranis-private-key driver-{number} key{number:x<39}A {group}")
         };
-        let mut trusted = String::new();
-        for (at, machine) in machines.iter().enumerate() {
-            let key = PrivateKey::parse(key_file(at).as_bytes()).map_err(|error| {
-                let faults = vec![ConfigError::Contradiction(error.to_string())];
-                SimError::Start {
-                    process: machine.name.clone(),
-                    cause: NodeError::Settings(faults),
-                }
-            })?;
-            trusted += &(key.trust_line() + "\n");
-        }
+        let trust_line = |at| {
+            let key = PrivateKey::parse(key_file(at).as_bytes());
+            key.expect("the generated keys are valid").trust_line() + "\n"
+        };
+        let trusted: String = (0..machines.len()).map(trust_line).collect();
         let audit = Rc::new(RefCell::new(NonceAudit::default()));
         for (at, machine) in machines.iter_mut().enumerate() {
             for (path, text) in [(KEY, &key_file(at)), (TRUSTED, &trusted)] {
@@ -60,11 +50,11 @@ impl Encrypted {
             let audit = Rc::clone(&audit);
             machine.adjust = Box::new(move |environment| adjust(environment, &audit, is_cloned));
         }
-        Ok(Self {
+        Self {
             audit,
             attacker,
             bug,
-        })
+        }
     }
 
     /// Makes a process require encryption.

@@ -2,10 +2,7 @@
 
 use taranis_runtime::sim::NotReached;
 
-use crate::{
-    client::ClusterError,
-    node::{NodeError, simulated::StartError},
-};
+use crate::node::{NodeError, simulated::StartError};
 
 /// The reason why a simulation run failed. Running the same seed again reproduces the failure.
 #[derive(Debug, thiserror::Error)]
@@ -37,9 +34,7 @@ pub enum SimError {
         /// All errors that agents had reported so far.
         faults: String,
     },
-    /// The client's cluster session failed.
-    #[error("the client failed: {0}")]
-    Client(#[from] ClusterError),
+
     /// An agent, or the run itself, panicked.
     #[error("panicked: {0}")]
     Panicked(String),

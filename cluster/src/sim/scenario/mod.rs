@@ -57,7 +57,7 @@ pub fn run_plan(
     let mut coverage = Coverage::of_one_run();
     // Unwinding is safe: all state of the run is dropped, except the trace and some counts.
     let outcome = catch_unwind(AssertUnwindSafe(|| {
-        let nodes = Nodes::new(plan, service, trace)?;
+        let nodes = Nodes::new(plan, service, trace);
         Scenario::begin(plan, nodes, &mut coverage)?.run()
     }));
     let outcome = outcome.unwrap_or_else(|it| Err(SimError::Panicked(text_of_panic(&*it))));

@@ -16,7 +16,6 @@ use crate::{
     node::{ModuleChoice, NodeSettings, simulated::Machine},
     service::ClusteredService,
     sim::{
-        attacker::Attacker,
         bug::Bug,
         cluster::SimCluster,
         configs::{self, CLIENT, machine_of},
@@ -121,7 +120,7 @@ impl<'p> Nodes<'p> {
         plan: &'p Plan,
         service: fn() -> Box<dyn ClusteredService>,
         trace: Option<Sink>,
-    ) -> Result<Self, SimError> {
+    ) -> Self {
         let (count, observer) = (plan.backup() + 1, Observer::new(plan.backup()));
         let mut cluster = SimCluster::observed(settings::world(plan), count, observer);
         let (simulation, machines) = (&mut cluster.simulation, &mut cluster.machines);
@@ -158,13 +157,11 @@ impl<'p> Nodes<'p> {
             found(simulation, machines[0].host, &members, plan.seed);
         }
         machines.push(Machine::new(simulation, "client", CLIENT));
-        let encrypted = plan.has(Feature::Encryption).then(|| {
-            let attacker = Attacker::listen(simulation, plan.seed);
-            let mut machines: Vec<_> = machines.iter_mut().collect();
-            Encrypted::set_up(simulation, &mut machines, attacker, plan.bug)
-        });
+        let encrypted = plan
+            .has(Feature::Encryption)
+            .then(|| Encrypted::set_up(simulation, machines, plan));
         links::apply(&mut cluster, &[], plan);
-        Ok(Self {
+        Self {
             plan,
             cluster,
             all,
@@ -174,9 +171,9 @@ impl<'p> Nodes<'p> {
             is_activated: false,
             had_unknown_name: false,
             flood_cost: Cost::default(),
-            encrypted: encrypted.transpose()?,
+            encrypted,
             service,
-        })
+        }
     }
 
     /// Sets what every driver of the run needs.
