@@ -22,19 +22,15 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 const PURGE_NS: i64 = 1_000_000_000;
 
 impl Load<'_> {
-    /// Waits until all nodes have joined, then kills and restarts the leader.
+    /// Waits until all nodes have joined, then kills the leader, restarts it and waits for it to catch up.
     pub(super) fn kill_and_restart(&mut self, report: &mut Report) -> Result<(), DemoError> {
-        let leader = self.work_until("all nodes to join the cluster", |load| {
+        let killed = self.work_until("all nodes to join the cluster", |load| {
             let leader = load.leader();
             let are_there = load.supervisor.have_all_joined()
                 && load.supervisor.read_counters(leader).is_leader();
             are_there.then_some(leader)
         })?;
-        self.kill_and_return(leader, report)
-    }
 
-    /// Kills the given leader, restarts it and waits for it to catch up.
-    fn kill_and_return(&mut self, killed: usize, report: &mut Report) -> Result<(), DemoError> {
         report.killed = killed;
         self.kill_leader(killed, report)?;
         let began_ns = Now::read().mono_ns;

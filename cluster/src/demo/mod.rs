@@ -37,7 +37,6 @@ pub use error::DemoError;
 pub use options::{Options, Sizes};
 pub use report::Report;
 pub use run::run;
-pub(crate) use run::run_with_replacement;
 pub(crate) use soak::soak;
 pub(crate) use verify::ServiceState;
 pub use verify::Verdict;

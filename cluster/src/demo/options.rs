@@ -21,6 +21,9 @@ pub struct Options {
     pub rate: u32,
     /// The range of bid sizes.
     pub sizes: Sizes,
+    /// Whether the cluster has a roster, and one of its members is replaced. The nodes must then run
+    /// Taranis's consensus module.
+    pub replaces_member: bool,
     /// A directory in which to keep the nodes' files. If it is `None`, a temporary directory is
     /// used and then removed.
     pub dir: Option<PathBuf>,

@@ -21,7 +21,7 @@ use super::{
     replacement::replace_follower,
     report::Report,
 };
-use crate::{admin::output::grouped, module::membership::settings::Mode, program::ResultFile};
+use crate::{admin::output::grouped, program::ResultFile};
 
 /// The number of samples used to measure the machine's latency floor.
 const FLOOR_SAMPLES: usize = 500;
@@ -33,22 +33,6 @@ const FLOOR_SAMPLES: usize = 500;
 /// Returns [`DemoError`] if the run could not be completed. In every case, all child processes are
 /// stopped and all directories except that of `--dir` are removed.
 pub fn run(options: &Options, output: &mut dyn Write) -> Result<Report, DemoError> {
-    run_in(Mode::Static, options, output)
-}
-
-/// Runs the demo like [`run`] on a cluster with a roster, and also replaces one of its members. The
-/// nodes must run Taranis's consensus module.
-///
-/// # Errors
-/// As for [`run`].
-pub(crate) fn run_with_replacement(
-    options: &Options,
-    output: &mut dyn Write,
-) -> Result<Report, DemoError> {
-    run_in(Mode::Roster, options, output)
-}
-
-fn run_in(mode: Mode, options: &Options, output: &mut dyn Write) -> Result<Report, DemoError> {
     end_waits_on_time();
     let directories = Directories::make(options.dir.as_deref())?;
     // Prepare the JSON file after the directories, because it may be inside one of them.
@@ -60,9 +44,9 @@ fn run_in(mode: Mode, options: &Options, output: &mut dyn Write) -> Result<Repor
     let mut supervisor = Supervisor::new(options, output, &mut client);
     supervisor
         .narrator
-        .print_line(&introduction(mode, options, &directories))?;
+        .print_line(&introduction(options, &directories))?;
     let mut report = Report::default();
-    let mut load = supervisor.begin(&directories, mode, &mut report)?;
+    let mut load = supervisor.begin(&directories, &mut report)?;
     play(&mut load, &mut report)?;
     let mut supervisor = load.end(&mut report)?;
     let floor = floor::four_hops(FLOOR_SAMPLES).map_err(DemoError::system("UDP sockets"))?;
@@ -83,7 +67,7 @@ fn of_json(path: &Path) -> impl FnOnce(io::Error) -> DemoError {
     DemoError::system(format!("--json {}", path.display()))
 }
 
-fn introduction(mode: Mode, options: &Options, directories: &Directories) -> String {
+fn introduction(options: &Options, directories: &Directories) -> String {
     let Options {
         messages,
         rate,
@@ -91,9 +75,10 @@ fn introduction(mode: Mode, options: &Options, directories: &Directories) -> Str
         ..
     } = options;
     let (messages, rate) = (grouped(messages), grouped(rate));
-    let replacement = match mode {
-        Mode::Static => "",
-        Mode::Roster => "A fourth replaces one of them. ",
+    let replacement = if options.replaces_member {
+        "A fourth replaces one of them. "
+    } else {
+        ""
     };
     format!(
         "Three nodes on this machine elect a leader and process {messages} bids. {replacement}Halfway through, the leader is killed.\n\n\

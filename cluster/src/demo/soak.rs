@@ -21,10 +21,7 @@ use super::{
     report::{Report, millis},
     verify::Verdict,
 };
-use crate::{
-    admin::output::{bytes, grouped},
-    module::membership::settings::Mode,
-};
+use crate::admin::output::{bytes, grouped};
 
 const SECOND_NS: i64 = 1_000_000_000;
 const KILL_NS: i64 = 60 * SECOND_NS;
@@ -83,7 +80,7 @@ pub(crate) fn soak(
         directories.describe()
     ))?;
     let mut unused = Report::default();
-    let mut load = supervisor.begin(&directories, Mode::Static, &mut unused)?;
+    let mut load = supervisor.begin(&directories, &mut unused)?;
     load.progress_ns = SAMPLE_NS;
     let paced = options.rate.saturating_mul(minutes.saturating_mul(60));
     let at_once = options.messages.saturating_sub(paced) as usize;

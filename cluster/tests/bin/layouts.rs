@@ -27,6 +27,7 @@ pub(crate) fn options(fresh: &FreshDir, settings: &[&str], messages: u32) -> Opt
         messages,
         rate: BIDS_PER_SECOND,
         sizes: Sizes { min: 32, max: 288 },
+        replaces_member: false,
         dir: Some(fresh.join("demo")),
         json: Some(fresh.join("result.json")),
         signals: None,

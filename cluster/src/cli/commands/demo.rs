@@ -70,13 +70,14 @@ impl Demo {
             messages,
             rate: self.rate,
             sizes: self.size,
+            replaces_member: self.minutes.is_none(),
             dir: self.dir,
             json: self.json,
             signals: Some(signals),
         };
         let verdict = match self.minutes {
             Some(minutes) => demo::soak(&options, minutes, &mut io::stdout())?.verdict,
-            None => demo::run_with_replacement(&options, &mut io::stdout())?.verdict,
+            None => demo::run(&options, &mut io::stdout())?.verdict,
         };
         Ok(if verdict.holds() {
             ExitCode::SUCCESS

@@ -70,10 +70,9 @@ impl<'a> Supervisor<'a> {
     pub(crate) fn begin(
         mut self,
         directories: &Directories,
-        mode: Mode,
         report: &mut Report,
     ) -> Result<Load<'a>, DemoError> {
-        let endpoints = self.start_nodes(directories, mode)?;
+        let endpoints = self.start_nodes(directories)?;
         let began_ns = Now::read().mono_ns;
         let leader = self.await_leader()?;
         report.election_ms = since_ms(began_ns);
@@ -89,9 +88,9 @@ impl<'a> Supervisor<'a> {
 
     /// Starts all nodes, and returns the members' ingress endpoints. With a roster, node 0 founds the
     /// cluster, and a spare node starts too.
-    fn start_nodes(&mut self, directories: &Directories, mode: Mode) -> Result<String, DemoError> {
+    fn start_nodes(&mut self, directories: &Directories) -> Result<String, DemoError> {
         let (members, with_spare) = configs::members()?;
-        let has_roster = mode == Mode::Roster;
+        let has_roster = self.options.replaces_member;
         self.spare = with_spare.get(SPARE as i32).filter(|_| has_roster).cloned();
         for member in 0..NODES + usize::from(has_roster) {
             let listed = if member == SPARE {
@@ -100,7 +99,11 @@ impl<'a> Supervisor<'a> {
                 &members
             };
             let mut settings = configs::node(directories, listed, member);
-            settings.membership.mode = mode;
+            settings.membership.mode = if has_roster {
+                Mode::Roster
+            } else {
+                Mode::Static
+            };
             if has_roster && member == 0 {
                 StoppedMember::init(&settings)?;
             }
