@@ -105,7 +105,7 @@ impl Load<'_> {
         let began_ns = Now::read().mono_ns;
         self.supervisor.restart(wiped)?;
         self.work_until("the wiped node to recover", |load| {
-            load.supervisor.reopen_counters(wiped);
+            load.supervisor.views[wiped].reopen();
             let (shown, leader) = (
                 load.supervisor.read_counters(wiped),
                 load.supervisor.read_counters(leader),
@@ -121,7 +121,7 @@ impl Load<'_> {
     /// Asks the leader to take a snapshot and waits for it. Clients, including this one, pause
     /// briefly.
     pub(super) fn take_snapshot(&mut self) -> Result<(), DemoError> {
-        let aeron_dir = self.supervisor.aeron_dir(self.leader());
+        let aeron_dir = &self.supervisor.views[self.leader()].aeron_dir;
         let node = local::Member::find(aeron_dir, None)?;
         let outcome = node.command(AdminCommand::Snapshot, SNAPSHOT_TIMEOUT)?;
         self.supervisor.print_event(&outcome)

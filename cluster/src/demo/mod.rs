@@ -22,7 +22,6 @@ mod error;
 mod faults;
 mod floor;
 mod load;
-mod narrator;
 mod nodes;
 mod options;
 mod replacement;

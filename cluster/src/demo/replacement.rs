@@ -29,7 +29,7 @@ pub(super) fn replace_follower(load: &mut Load<'_>, spare: Member) -> Result<(),
     let old = if leader == NODES - 1 { 0 } else { NODES - 1 };
     let supervisor = &mut load.supervisor;
     let changes = MemberChanges::new().add_voter(spare).remove(old as i32);
-    let via = local::Member::find(supervisor.aeron_dir(leader), None)?;
+    let via = local::Member::find(&supervisor.views[leader].aeron_dir, None)?;
     supervisor.nodes.allow_exit(old);
     supervisor.print_event(&format!("node {SPARE} is asked to replace node {old}"))?;
     let (began_ns, before) = (Now::read().mono_ns, load.bids.acknowledged());

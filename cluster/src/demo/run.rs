@@ -42,9 +42,7 @@ pub fn run(options: &Options, output: &mut dyn Write) -> Result<Report, DemoErro
         options.signals.clone(),
     )?;
     let mut supervisor = Supervisor::new(options, output, &mut client);
-    supervisor
-        .narrator
-        .print_line(&introduction(options, &directories))?;
+    supervisor.print_line(&introduction(options, &directories))?;
     let mut report = Report::default();
     let mut load = supervisor.begin(&directories, &mut report)?;
     play(&mut load, &mut report)?;
@@ -52,7 +50,7 @@ pub fn run(options: &Options, output: &mut dyn Write) -> Result<Report, DemoErro
     let floor = floor::four_hops(FLOOR_SAMPLES).map_err(DemoError::system("UDP sockets"))?;
     report.take_floor(&floor);
     // Print the report first, so that it is shown even if the JSON file cannot be written.
-    supervisor.narrator.print_line(&report.to_text())?;
+    supervisor.print_line(&report.to_text())?;
     if let (Some(json), Some(path)) = (json, &options.json) {
         json.write(&report.to_json()).map_err(of_json(path))?;
     }

@@ -74,7 +74,7 @@ pub(crate) fn soak(
     )?;
     let mut supervisor = Supervisor::new(options, output, &mut client);
     let rate = grouped(options.rate);
-    supervisor.narrator.print_line(&format!(
+    supervisor.print_line(&format!(
         "Three nodes process {rate} bids per second for {minutes} minutes. Every minute the leader is killed and restarted.\n\n\
          \x20 directories  {}\n",
         directories.describe()
@@ -96,7 +96,7 @@ pub(crate) fn soak(
         .verdict
         .differences
         .append(&mut unused.verdict.differences);
-    supervisor.narrator.print_line(&report.to_text())?;
+    supervisor.print_line(&report.to_text())?;
     Ok(report)
 }
 

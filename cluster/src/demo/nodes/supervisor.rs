@@ -1,6 +1,6 @@
 //! Starts the demo's nodes, and watches their processes and counters.
 
-use std::{io::Write, path::Path};
+use std::io::Write;
 
 use taranis_runtime::clock::Now;
 
@@ -11,12 +11,12 @@ use super::{
     views::{CounterView, NodeCounters},
 };
 use crate::{
+    admin::output::write_and_flush,
     consensus::members::Member,
     demo::{
         client::{Client, Session},
         error::DemoError,
         load::Load,
-        narrator::Narrator,
         options::Options,
         report::{Report, millis},
     },
@@ -34,14 +34,16 @@ pub(crate) const WAIT_NS: i64 = 1_000_000;
 /// The supervisor that starts and monitors the demo's nodes.
 pub(crate) struct Supervisor<'a> {
     pub(crate) options: &'a Options,
-    pub(crate) narrator: Narrator<'a>,
+    output: &'a mut dyn Write,
+    /// The time from which the progress messages count.
+    began_ns: i64,
     pub(crate) nodes: Nodes,
     /// The ids of the nodes that are the cluster's members now.
     pub(crate) members: Vec<usize>,
     /// The node that waits to replace a member, if the cluster has a roster.
     pub(crate) spare: Option<Member>,
-    pids: Vec<u32>,
-    views: Vec<CounterView>,
+    /// The counters of each node that has been started.
+    pub(crate) views: Vec<CounterView>,
     pub(crate) client: &'a mut Client,
     next_check_ns: i64,
 }
@@ -55,11 +57,11 @@ impl<'a> Supervisor<'a> {
     ) -> Self {
         Self {
             options,
-            narrator: Narrator::new(output),
+            output,
+            began_ns: Now::read().mono_ns,
             nodes: Nodes::new(&options.program),
             members: (0..NODES).collect(),
             spare: None,
-            pids: Vec::new(),
             views: Vec::new(),
             client,
             next_check_ns: 0,
@@ -109,10 +111,9 @@ impl<'a> Supervisor<'a> {
             }
             self.nodes
                 .add(&directories.node(member), &settings.to_toml())?;
-            self.views
-                .push(CounterView::new(&directories.aeron(member)));
             let pid = self.nodes.start(member)?;
-            self.pids.push(pid);
+            self.views
+                .push(CounterView::new(directories.aeron(member), pid));
             self.print_event(&format!("node {member} started, process {pid}"))?;
         }
         Ok(members.ingress_endpoints())
@@ -165,22 +166,8 @@ impl<'a> Supervisor<'a> {
         Ok(true)
     }
 
-    pub(crate) fn aeron_dir(&self, member: usize) -> &Path {
-        (self.views.get(member)).map_or_else(|| Path::new(""), CounterView::aeron_dir)
-    }
-
-    /// Makes the next read of a node's counters reopen its CnC file.
-    pub(crate) fn reopen_counters(&mut self, member: usize) {
-        if let Some(view) = self.views.get_mut(member) {
-            view.reopen();
-        }
-    }
-
     pub(crate) fn read_counters(&mut self, member: usize) -> NodeCounters {
-        match (self.views.get_mut(member), self.pids.get(member)) {
-            (Some(view), Some(pid)) => view.read_counters(*pid),
-            _ => NodeCounters::default(),
-        }
+        self.views[member].read_counters()
     }
 
     /// Returns whether every member has finished its election, and knows that all of them vote. If
@@ -193,10 +180,7 @@ impl<'a> Supervisor<'a> {
     }
 
     pub(crate) fn restart(&mut self, member: usize) -> Result<(), DemoError> {
-        let pid = self.nodes.start(member)?;
-        if let Some(slot) = self.pids.get_mut(member) {
-            *slot = pid;
-        }
+        self.views[member].pid = self.nodes.start(member)?;
         Ok(())
     }
 
@@ -210,15 +194,23 @@ impl<'a> Supervisor<'a> {
 
     /// Describes each node's counters and its last lines of output.
     pub(crate) fn seen(&mut self) -> String {
-        let mut seen: Vec<_> = (0..self.pids.len())
+        let mut seen: Vec<_> = (0..self.views.len())
             .map(|member| format!("node {member}: {}", self.read_counters(member).describe()))
             .collect();
         seen.push(self.nodes.last_output());
         seen.join("\n")
     }
 
+    /// Prints `text` as a line without a timestamp.
+    pub(crate) fn print_line(&mut self, text: &str) -> Result<(), DemoError> {
+        Ok(write_and_flush(self.output, &format!("{text}\n"))?)
+    }
+
+    /// Prints `text` as a line that starts with the elapsed time.
     pub(crate) fn print_event(&mut self, text: &str) -> Result<(), DemoError> {
-        self.narrator.event(text)
+        let tenths = since_ms(self.began_ns) / 100;
+        let (seconds, tenth) = (tenths / 10, tenths % 10);
+        self.print_line(&format!("{seconds:>4}.{tenth} s  {text}"))
     }
 }
 

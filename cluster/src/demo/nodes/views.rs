@@ -1,6 +1,6 @@
 //! Readers for the state that the demo's nodes publish in their counters.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use taranis_runtime::mem::counters::{Counter, CountersReader};
 use taranis_transport::counters::type_id;
@@ -22,7 +22,9 @@ const ROLES: [&str; 3] = ["follower", "candidate", "leader"];
 /// A reader of a node's counters, which maps the node's CnC file as an external tool would.
 #[derive(Debug)]
 pub(crate) struct CounterView {
-    aeron_dir: PathBuf,
+    pub(crate) aeron_dir: PathBuf,
+    /// The id of the node's latest process.
+    pub(super) pid: u32,
     /// The id of the process that currently owns the directory, and its counters.
     opened: Option<(u32, CountersReader)>,
 }
@@ -39,27 +41,24 @@ pub(crate) struct NodeCounters {
 }
 
 impl CounterView {
-    pub(crate) fn new(aeron_dir: &Path) -> Self {
+    pub(crate) fn new(aeron_dir: PathBuf, pid: u32) -> Self {
         Self {
-            aeron_dir: aeron_dir.to_owned(),
+            aeron_dir,
+            pid,
             opened: None,
         }
     }
 
-    /// Returns the node's Aeron directory, which admin commands need.
-    pub(crate) fn aeron_dir(&self) -> &Path {
-        &self.aeron_dir
-    }
-
     /// Makes the next read reopen the CnC file. A node that installs a snapshot restarts with new
     /// counters but keeps its process id.
-    pub(super) fn reopen(&mut self) {
+    pub(crate) fn reopen(&mut self) {
         self.opened = None;
     }
 
-    /// Reads the counters of the node with process id `pid`. All values are `None` until its driver
-    /// has started.
-    pub(crate) fn read_counters(&mut self, pid: u32) -> NodeCounters {
+    /// Reads the counters of the node's latest process. All values are `None` until its driver has
+    /// started.
+    pub(crate) fn read_counters(&mut self) -> NodeCounters {
+        let pid = self.pid;
         if self.opened.as_ref().is_none_or(|(owner, _)| *owner != pid) {
             self.opened = counters_of(&self.aeron_dir, pid).map(|counters| (pid, counters));
         }
