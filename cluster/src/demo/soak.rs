@@ -104,16 +104,7 @@ pub(crate) fn soak(
 struct Soak {
     began_ns: i64,
     length_ns: i64,
-    samples: Vec<Sample>,
     report: SoakReport,
-}
-
-/// The highest memory use and archive size among the nodes at one moment.
-#[derive(Clone, Copy, Debug, Default)]
-struct Sample {
-    at_ns: i64,
-    memory: u64,
-    archive: u64,
 }
 
 impl Soak {
@@ -121,7 +112,6 @@ impl Soak {
         Self {
             began_ns: Now::read().mono_ns,
             length_ns: i64::from(minutes) * KILL_NS,
-            samples: Vec::new(),
             report: SoakReport {
                 minutes,
                 ..SoakReport::default()
@@ -145,11 +135,27 @@ impl Soak {
                 load.take_snapshot()?;
                 self.report.snapshots += 1;
             }
-            self.samples.push(load.sample(passed_ns));
+            self.sample(load, passed_ns);
             let until_ns = (self.began_ns + self.length_ns).min(Now::read().mono_ns + SAMPLE_NS);
             load.work_until("time to pass", |_| {
                 (Now::read().mono_ns >= until_ns).then_some(())
             })?;
+        }
+    }
+
+    /// Raises the peaks of the second or the last quarter to what the nodes use now.
+    fn sample(&mut self, load: &mut Load<'_>, passed_ns: i64) {
+        let SoakReport {
+            memory, archive, ..
+        } = &mut self.report;
+        let (memory, archive) = match passed_ns / (self.length_ns / 4) {
+            1 => (&mut memory.0, &mut archive.0),
+            3 => (&mut memory.1, &mut archive.1),
+            _ => return,
+        };
+        for member in 0..NODES {
+            let sizes = load.supervisor.nodes.sizes(member);
+            (*memory, *archive) = (sizes.0.max(*memory), sizes.1.max(*archive));
         }
     }
 
@@ -166,17 +172,7 @@ impl Soak {
     fn conclude(mut self, load: &mut Load<'_>) -> Result<SoakReport, DemoError> {
         load.finish_bids()?;
         let (mut verdict, _) = load.verify()?;
-        let most = |of: fn(&Sample) -> u64, quarter: i64| {
-            let from_ns = self.length_ns / 4 * quarter;
-            let within = from_ns..from_ns + self.length_ns / 4;
-            let samples = self.samples.iter();
-            let its = samples.filter(|sample| within.contains(&sample.at_ns));
-            its.map(of).max().unwrap_or(0)
-        };
-        let memory = |sample: &Sample| sample.memory;
-        let archive = |sample: &Sample| sample.archive;
-        self.report.memory = (most(memory, 1), most(memory, 3));
-        self.report.archive = (most(archive, 1), most(archive, 3));
+
         let kept = u32::try_from(SNAPSHOTS_KEPT).unwrap_or(u32::MAX);
         let is_purged = self.report.snapshots > 2 * kept;
         for (what, (before, after), more, is_flat) in [
@@ -192,24 +188,6 @@ impl Soak {
         }
         self.report.verdict = verdict;
         Ok(self.report)
-    }
-}
-
-impl Load<'_> {
-    fn sample(&mut self, at_ns: i64) -> Sample {
-        let nodes = 0..NODES;
-        let sizes = nodes.map(|member| self.supervisor.nodes.sizes(member));
-        sizes.fold(
-            Sample {
-                at_ns,
-                ..Sample::default()
-            },
-            |most, (memory, archive)| Sample {
-                at_ns,
-                memory: most.memory.max(memory),
-                archive: most.archive.max(archive),
-            },
-        )
     }
 }
 
