@@ -31,17 +31,6 @@ pub(crate) struct Bids {
     steady_from_ns: i64,
 }
 
-/// The classification of a response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ResponseKind {
-    /// The first response to its bid.
-    First,
-    /// A repeated response, for example after the bid was resent.
-    Again,
-    /// A response whose id matches no bid of this run.
-    Foreign,
-}
-
 impl Bids {
     pub(crate) fn new(count: usize, schedule: Schedule) -> Self {
         let histogram = || {
@@ -135,21 +124,21 @@ impl Bids {
         true
     }
 
-    pub(crate) fn on_answer(&mut self, id: i64, number: i64, now_ns: i64) -> ResponseKind {
+    pub(crate) fn on_answer(&mut self, id: i64, number: i64, now_ns: i64) {
         let slot = usize::try_from(id)
             .ok()
             .and_then(|index| Some((index, self.numbers.get_mut(index)?)));
         let Some((index, slot)) = slot else {
             self.conflicts
                 .push(format!("an answer to bid {id}, which was never sent"));
-            return ResponseKind::Foreign;
+            return;
         };
         if *slot != 0 || number < 1 {
             if *slot != number {
                 let text = format!("bid {id} was answered as number {slot} and as number {number}");
                 self.conflicts.push(text);
             }
-            return ResponseKind::Again;
+            return;
         }
         *slot = number;
         self.acknowledged += 1;
@@ -164,7 +153,6 @@ impl Bids {
         if due_ns >= self.steady_from_ns {
             self.steady.saturating_record(rtt_ns);
         }
-        ResponseKind::First
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -248,10 +236,7 @@ mod tests {
         let mut bids = bids(6);
         assert_eq!(send_all_due(&mut bids, 3 * MS), [0, 1, 2, 3]);
         for index in [0, 2] {
-            assert_eq!(
-                bids.on_answer(index, index + 1, 4 * MS),
-                ResponseKind::First
-            );
+            bids.on_answer(index, index + 1, 4 * MS);
         }
         bids.send_again();
         assert_eq!(send_all_due(&mut bids, 4 * MS), [1, 3, 4]);
@@ -261,8 +246,8 @@ mod tests {
             (bids.repeats(), bids.settled(), bids.has_unanswered()),
             (3, 1, true)
         );
-        assert_eq!(bids.on_answer(1, 2, 5 * MS), ResponseKind::First);
-        assert_eq!(bids.on_answer(1, 2, 5 * MS), ResponseKind::Again);
+        bids.on_answer(1, 2, 5 * MS);
+        bids.on_answer(1, 2, 5 * MS);
         assert_eq!(
             (bids.settled(), bids.acknowledged(), bids.is_done()),
             (3, 3, false)
@@ -290,8 +275,8 @@ mod tests {
         send_all_due(&mut bids, MS);
         bids.on_answer(0, 1, MS);
         bids.on_answer(0, 3, MS);
-        assert_eq!(bids.on_answer(7, 2, MS), ResponseKind::Foreign);
-        assert_eq!(bids.on_answer(-1, 2, MS), ResponseKind::Foreign);
+        bids.on_answer(7, 2, MS);
+        bids.on_answer(-1, 2, MS);
         assert_eq!(
             bids.conflicts()[0],
             "bid 0 was answered as number 1 and as number 3"

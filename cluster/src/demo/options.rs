@@ -1,6 +1,6 @@
 //! The options of a demo run.
 
-use std::{fmt, path::PathBuf};
+use std::path::PathBuf;
 
 use taranis_runtime::signals::Signals;
 
@@ -60,12 +60,6 @@ impl Sizes {
     }
 }
 
-impl fmt::Display for Sizes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}..{}", self.min, self.max)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -74,7 +68,6 @@ mod tests {
     fn sizes_are_a_range_within_limits() {
         let sizes = Sizes::parse("32..288").unwrap();
         assert_eq!((sizes.min, sizes.max), (32, 288));
-        assert_eq!(sizes.to_string(), "32..288");
         assert!(Sizes::parse("24..24").is_ok());
         for bad in ["32", "..", "23..40", "40..39", "32..32769", "a..b"] {
             let error = Sizes::parse(bad).unwrap_err();
