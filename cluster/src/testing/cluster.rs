@@ -9,6 +9,7 @@ use super::{
     client_host::Command,
     clients::TestClient,
     failure::{Failure, FailureKind},
+    recorder::MakeService,
     settings::MEMBERS,
     testbed::{STEP_NS, Setup, Testbed},
 };
@@ -57,9 +58,9 @@ pub fn refuse_client(cluster: &mut TestCluster, reason: &str) -> Failure {
 }
 
 impl TestCluster {
-    pub(super) fn new(setup: Setup, seed: u64) -> Result<Self, Failure> {
+    pub(super) fn new(setup: Setup, build: MakeService, seed: u64) -> Result<Self, Failure> {
         Ok(Self {
-            testbed: Testbed::new(setup, seed)?,
+            testbed: Testbed::new(setup, build, seed)?,
             rng: Rng::with_seed(seed),
             has_traffic: false,
         })

@@ -14,26 +14,6 @@ const FAULTS: usize = 4;
 /// A fault strikes within this time after the clients have begun to send.
 const FAULT_WITHIN_NS: u64 = STEP_NS / 5;
 
-/// A fault after which the cluster can still serve its clients.
-#[derive(Clone, Copy)]
-enum RandomFault {
-    KillLeader,
-    KillFollower,
-    PartitionLeader,
-    PartitionFollower,
-    SnapshotAndRestart,
-    RestartAll,
-}
-
-const ALL: [RandomFault; 6] = [
-    RandomFault::KillLeader,
-    RandomFault::KillFollower,
-    RandomFault::PartitionLeader,
-    RandomFault::PartitionFollower,
-    RandomFault::SnapshotAndRestart,
-    RandomFault::RestartAll,
-];
-
 impl TestCluster {
     /// Heals the cluster if a member is down or cut off, and injects a fault that the seed chooses.
     ///
@@ -47,17 +27,17 @@ impl TestCluster {
             self.heal()?;
         }
         let (leader, follower) = (self.leader()?, self.follower()?);
-        match ALL[self.rng().usize(..ALL.len())] {
-            RandomFault::KillLeader => self.kill(leader),
-            RandomFault::KillFollower => self.kill(follower),
-            RandomFault::PartitionLeader => self.partition(leader),
-            RandomFault::PartitionFollower => self.partition(follower),
-            RandomFault::SnapshotAndRestart => {
+        match self.rng().usize(..6) {
+            0 => self.kill(leader),
+            1 => self.kill(follower),
+            2 => self.partition(leader),
+            3 => self.partition(follower),
+            4 => {
                 self.snapshot_if_supported()?;
                 let member = self.rng().usize(..MEMBERS);
                 self.restart(member)
             }
-            RandomFault::RestartAll => {
+            _ => {
                 (0..MEMBERS).try_for_each(|member| self.kill(member))?;
                 self.heal()
             }

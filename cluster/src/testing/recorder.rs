@@ -1,6 +1,6 @@
 //! The wrapper that runs the service under test, and reports what it does for each event.
 
-use std::{mem, ops::RangeInclusive, sync::mpsc::Sender, time::Duration};
+use std::{mem, ops::RangeInclusive, rc::Rc, sync::mpsc::Sender, time::Duration};
 
 use taranis_runtime::clock::Now;
 
@@ -52,15 +52,12 @@ pub(super) struct Links {
 }
 
 /// Wraps one instance of the service under test.
-pub(super) struct Recorder<S> {
+struct Recorder<S> {
     service: S,
     describe: Option<fn(&S) -> String>,
-    instance: Instance,
-    notes: Sender<Note>,
-    questions: Questions,
+    links: Links,
     /// The log position and the time of the service's state, before a callback changes it.
     state_at: (i64, i64),
-    rejections: Option<Rejections>,
     /// The length of a typed service's state when it was last hashed.
     length: usize,
 }
@@ -72,20 +69,26 @@ struct RecordedPieces {
     notes: Sender<Note>,
 }
 
-impl<S: ClusteredService> Recorder<S> {
-    pub(super) fn new(service: S, describe: Option<fn(&S) -> String>, links: Links) -> Self {
-        Self {
-            service,
-            describe,
-            instance: links.instance,
-            notes: links.notes,
-            questions: links.questions,
-            state_at: (0, 0),
-            rejections: links.rejections,
-            length: 0,
-        }
-    }
+/// Makes an instance of the service under test.
+pub(super) type MakeService = Rc<dyn Fn(Links) -> Box<dyn ClusteredService>>;
 
+/// Returns the build whose instances `make_service` makes.
+pub(super) fn build_of<S: ClusteredService + 'static>(
+    make_service: Rc<dyn Fn() -> S>,
+    describe: Option<fn(&S) -> String>,
+) -> MakeService {
+    Rc::new(move |links| {
+        Box::new(Recorder {
+            service: make_service(),
+            describe,
+            links,
+            state_at: (0, 0),
+            length: 0,
+        })
+    })
+}
+
+impl<S: ClusteredService> Recorder<S> {
     /// Runs the callback for an event of the log, and reports its effects.
     fn apply(
         &mut self,
@@ -93,16 +96,23 @@ impl<S: ClusteredService> Recorder<S> {
         (subject, event): (&'static str, String),
         callback: impl FnOnce(&mut S, &mut Cluster<'_>) -> Result<(), ServiceError>,
     ) -> Result<(), ServiceError> {
-        if self.questions.receive() {
+        if self.links.questions.receive() {
             // This event could overwrite what a new query has read.
             let mut record = self.record(cluster, "queries", "the last event".to_owned());
             record.position = self.state_at.0;
-            record.answers = self.questions.ask(&self.service, cluster, self.state_at);
-            report(&self.notes, Note::Record(record));
+            record.answers = self
+                .links
+                .questions
+                .ask(&self.service, cluster, self.state_at);
+            report(&self.links.notes, Note::Record(record));
         }
         self.state_at = (cluster.log_position(), cluster.time());
         let position = cluster.log_position();
-        let is_rejected = self.rejections.as_ref().is_some_and(|it| it.has(position));
+        let is_rejected = self
+            .links
+            .rejections
+            .as_ref()
+            .is_some_and(|it| it.has(position));
         let before = is_rejected.then(|| self.state(cluster));
         cluster.start_capture();
         let result = callback(&mut self.service, cluster);
@@ -111,25 +121,25 @@ impl<S: ClusteredService> Recorder<S> {
         if let Some(mut outputs) = cluster.finish_capture()
             && rejection.is_none_or(|error| error.is::<Rejection>())
         {
-            if let (Some(reason), Some(rejections)) = (rejection, &self.rejections) {
+            if let (Some(reason), Some(rejections)) = (rejection, &self.links.rejections) {
                 rejections.add(position);
                 if before.is_some_and(|before| before != self.state(cluster)) {
                     let what = Rejections::explain(&event, position, &reason.to_string());
-                    report(&self.notes, Note::ChangedBeforeRejection(what));
+                    report(&self.links.notes, Note::ChangedBeforeRejection(what));
                 }
             }
             outputs.extend(rejection.map(|error| Output::Rejection(error.to_string())));
             let record = self.record(cluster, subject, event);
             let mut record = self.with_state(cluster, record);
             record.outputs = outputs;
-            report(&self.notes, Note::Record(record));
+            report(&self.links.notes, Note::Record(record));
         }
         result
     }
 
     fn record(&self, cluster: &Cluster<'_>, subject: &'static str, event: String) -> Box<Record> {
         Box::new(Record {
-            instance: self.instance,
+            instance: self.links.instance,
             is_leader: cluster.role() == Role::Leader,
             position: cluster.log_position(),
             subject,
@@ -160,19 +170,19 @@ impl<S: ClusteredService> Recorder<S> {
         let is_frequent = matches!(record.subject, "message" | "timer");
         if is_frequent && !mix(0, record.position.cast_unsigned()).is_multiple_of(stride) {
             record.state = self.describe.map(|describe| describe(&self.service));
-            report(&self.notes, Note::SkippedDigest);
+            report(&self.links.notes, Note::SkippedDigest);
         } else {
             (record.state, record.digest) = self.state(cluster);
         }
         let at = (cluster.log_position(), cluster.time());
-        record.answers = self.questions.ask(&self.service, cluster, at);
+        record.answers = self.links.questions.ask(&self.service, cluster, at);
         record
     }
 
     fn report_state(&mut self, cluster: &Cluster<'_>, event: &str) {
         let record = self.record(cluster, SNAPSHOT_STATE, event.to_owned());
         let record = self.with_state(cluster, record);
-        report(&self.notes, Note::Record(record));
+        report(&self.links.notes, Note::Record(record));
     }
 
     fn pieces_record(&self, cluster: &Cluster<'_>) -> Box<Record> {
@@ -262,19 +272,20 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         self.state_at = (cluster.log_position(), cluster.time());
         let taken = self.service.on_take_snapshot(cluster);
-        let on_error =
-            |error: &ServiceError| report(&self.notes, Note::SnapshotError(error.to_string()));
+        let on_error = |error: &ServiceError| {
+            report(&self.links.notes, Note::SnapshotError(error.to_string()))
+        };
         match taken.inspect_err(on_error)?.into_pieces() {
             Ok(pieces) => {
                 self.report_state(cluster, "saving a snapshot");
                 Ok(Snapshot::TryInPieces(Box::new(RecordedPieces {
                     pieces,
                     record: Some(self.pieces_record(cluster)),
-                    notes: self.notes.clone(),
+                    notes: self.links.notes.clone(),
                 })))
             }
             Err(Snapshot::NotSupported) => {
-                report(&self.notes, Note::NoSnapshots);
+                report(&self.links.notes, Note::NoSnapshots);
                 Ok(Snapshot::NotSupported)
             }
             Err(at_once) => Ok(at_once),
@@ -290,12 +301,12 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
         let written = self.service.write_snapshot(cluster, snapshot);
         match (&written, cluster.finish_capture()) {
             (_, None) => {}
-            (Err(error), _) => report(&self.notes, Note::SnapshotError(error.to_string())),
+            (Err(error), _) => report(&self.links.notes, Note::SnapshotError(error.to_string())),
             (Ok(()), Some(pieces)) => {
                 self.report_state(cluster, "saving a snapshot");
                 let mut record = self.pieces_record(cluster);
                 record.outputs = pieces;
-                report(&self.notes, Note::Record(record));
+                report(&self.links.notes, Note::Record(record));
             }
         }
         written
@@ -308,7 +319,7 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
     ) -> Result<(), ServiceError> {
         self.service.on_load_snapshot(cluster, snapshot)?;
         self.state_at = (cluster.log_position(), cluster.time());
-        self.instance.restored_at = Some(cluster.log_position());
+        self.links.instance.restored_at = Some(cluster.log_position());
         self.report_state(cluster, "loading the snapshot");
         Ok(())
     }
@@ -326,7 +337,7 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
             bytes: query.bytes.to_vec(),
             session_id: Some(query.session_id),
         };
-        report(&self.notes, Note::Query(question));
+        report(&self.links.notes, Note::Query(question));
         self.service.on_query(query, answer)
     }
 

@@ -11,7 +11,7 @@ use super::{
     cluster::TestCluster,
     failure::{Failure, FailureKind, SEED_VARIABLE, text_of_panic},
     random::RandomScript,
-    recorder::Recorder,
+    recorder::build_of,
     seed::Seed,
     settings::{self, MEMBERS},
     testbed::Setup,
@@ -30,12 +30,8 @@ use crate::{
 pub struct ServiceTest<S> {
     make_service: Rc<dyn Fn() -> S>,
     describe: Option<fn(&S) -> String>,
-    members: Vec<NodeSettings>,
     seeds: Vec<u64>,
-    compares_pieces: bool,
-    checks_rejections: bool,
-    queries: Option<Vec<Vec<u8>>>,
-    seed: Option<Rc<Seed>>,
+    setup: Setup,
 }
 
 impl<S: ClusteredService + 'static> ServiceTest<S> {
@@ -44,12 +40,14 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
         Self {
             make_service: Rc::new(make_service),
             describe: None,
-            members: (0..MEMBERS).map(settings::member).collect(),
             seeds: vec![1],
-            compares_pieces: true,
-            checks_rejections: true,
-            queries: Some(Vec::new()),
-            seed: None,
+            setup: Setup {
+                members: (0..MEMBERS).map(settings::member).collect(),
+                compares_pieces: true,
+                checks_rejections: true,
+                queries: Some(Vec::new()),
+                seed: None,
+            },
         }
     }
 
@@ -72,34 +70,34 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
     /// Changes each member's settings. By default, messages and snapshot pieces are limited to
     /// about 8 KiB, which [`NodeSettings::with_term_length`] raises.
     pub fn with_settings(mut self, change: impl Fn(NodeSettings) -> NodeSettings) -> Self {
-        self.members = self.members.into_iter().map(change).collect();
-        self.members.iter_mut().for_each(settings::conclude);
+        self.setup.members = self.setup.members.into_iter().map(change).collect();
+        self.setup.members.iter_mut().for_each(settings::conclude);
         self
     }
 
     /// Does not compare the members' snapshots, for a service that may save equal states as
     /// different bytes. The order of the pieces is ignored in any case.
     pub fn ignore_snapshot_bytes(mut self) -> Self {
-        self.compares_pieces = false;
+        self.setup.compares_pieces = false;
         self
     }
 
     /// Lets the service change its state before it rejects an event, for example to count failed attempts.
     pub fn allow_changes_before_rejections(mut self) -> Self {
-        self.checks_rejections = false;
+        self.setup.checks_rejections = false;
         self
     }
 
     /// Asks every instance these queries after each event, and compares the answers. The kit does
     /// that by itself with the latest queries that clients send.
     pub fn with_queries<Q: Into<Vec<u8>>>(mut self, queries: impl IntoIterator<Item = Q>) -> Self {
-        self.queries = Some(queries.into_iter().map(Into::into).collect());
+        self.setup.queries = Some(queries.into_iter().map(Into::into).collect());
         self
     }
 
     /// Does not compare the answers to queries, for a service whose answers may differ between members.
     pub fn ignore_query_answers(mut self) -> Self {
-        self.queries = None;
+        self.setup.queries = None;
         self
     }
 
@@ -112,7 +110,7 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
     /// # Errors
     /// Fails if there is no such snapshot, or if it is damaged.
     pub fn with_snapshot(mut self, log: &RecordedLog) -> Result<Self, ReplayError> {
-        self.seed = Some(Rc::new(Seed::read(log)?));
+        self.setup.seed = Some(Rc::new(Seed::read(log)?));
         Ok(self)
     }
 
@@ -125,9 +123,16 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
         &self,
         mut script: impl FnMut(&mut TestCluster) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let setup = self.setup();
+        let mut setup = self.setup.clone();
+        if let Some(seed) = &self.setup.seed {
+            setup
+                .members
+                .iter_mut()
+                .for_each(|member| seed.adapt(member));
+        }
         for seed in chosen_seeds(&self.seeds, system_environment(SEED_VARIABLE))? {
-            let mut cluster = TestCluster::new(setup.clone(), seed)?;
+            let build = build_of(Rc::clone(&self.make_service), self.describe);
+            let mut cluster = TestCluster::new(setup.clone(), build, seed)?;
             // Unwinding is safe, because a cluster is not run again after a panic.
             let outcome = catch_unwind(AssertUnwindSafe(|| {
                 (0..MEMBERS).try_for_each(|member| cluster.testbed.start(member))?;
@@ -172,24 +177,6 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
             versions,
         };
         self.run(|cluster| script.run(cluster))
-    }
-
-    fn setup(&self) -> Setup {
-        let (make_service, describe) = (Rc::clone(&self.make_service), self.describe);
-        let mut members = self.members.clone();
-        if let Some(seed) = &self.seed {
-            members.iter_mut().for_each(|member| seed.adapt(member));
-        }
-        Setup {
-            make_service: Rc::new(move |links| {
-                Box::new(Recorder::new(make_service(), describe, links))
-            }),
-            members,
-            compares_pieces: self.compares_pieces,
-            checks_rejections: self.checks_rejections,
-            queries: self.queries.clone(),
-            seed: self.seed.clone(),
-        }
     }
 }
 

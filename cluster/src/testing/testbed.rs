@@ -6,8 +6,7 @@ use std::{
     sync::mpsc::{Receiver, Sender, channel},
 };
 
-use taranis_runtime::sim::Act;
-use taranis_runtime::sim::SimAction;
+use taranis_runtime::sim::{Act, SimAction};
 
 use super::{
     client_host::ClientHost,
@@ -16,7 +15,7 @@ use super::{
     failure::{Failure, FailureKind},
     members::{MemberState, Members},
     queries::{Question, Questions},
-    recorder::{Links, Note},
+    recorder::{Links, MakeService, Note},
     rejections::Rejections,
     seed::Seed,
     settings::{self, MEMBERS},
@@ -28,7 +27,6 @@ use crate::{
         NodeSettings, ProcessRole,
         simulated::{Machine, configs::CLIENT},
     },
-    service::ClusteredService,
 };
 
 /// The virtual time between two checks.
@@ -38,13 +36,9 @@ const TIMEOUT_NS: u64 = 30_000_000_000;
 /// The number of most recent errors of the members that a report shows.
 const FAULTS_SHOWN: usize = 5;
 
-/// Makes an instance of the service under test.
-pub(super) type MakeService = Rc<dyn Fn(Links) -> Box<dyn ClusteredService>>;
-
 /// What all runs of a test share.
 #[derive(Clone)]
 pub(super) struct Setup {
-    pub(super) make_service: MakeService,
     pub(super) members: Vec<NodeSettings>,
     pub(super) compares_pieces: bool,
     pub(super) checks_rejections: bool,
@@ -56,7 +50,7 @@ pub(super) struct Setup {
 pub(super) struct Testbed {
     setup: Setup,
     seed: u64,
-    /// The builds of the service, of which the first is that of `setup`.
+    /// The builds of the service, of which the first is the one that the test begins with.
     builds: Vec<MakeService>,
     /// The queries that clients have sent.
     questions: Vec<Question>,
@@ -89,7 +83,7 @@ struct SimulatedMember {
 
 impl Testbed {
     /// Creates the machines, and starts the clients' process.
-    pub(super) fn new(setup: Setup, seed: u64) -> Result<Self, Failure> {
+    pub(super) fn new(setup: Setup, build: MakeService, seed: u64) -> Result<Self, Failure> {
         let usage = |what| Failure::new(FailureKind::Usage, what, seed, &[]);
         for member in &setup.members {
             let checked = member.check(ProcessRole::Node);
@@ -118,7 +112,7 @@ impl Testbed {
             comparison: Comparison::new(setup.compares_pieces),
             rejections: setup.checks_rejections.then(Rejections::default),
             has_skipped_digest: false,
-            builds: vec![Rc::clone(&setup.make_service)],
+            builds: vec![build],
             questions: Vec::new(),
             setup,
             seed,

@@ -5,9 +5,8 @@ use std::rc::Rc;
 use super::{
     cluster::TestCluster,
     failure::{Failure, FailureKind},
-    recorder::Recorder,
+    recorder::build_of,
     settings::MEMBERS,
-    testbed::MakeService,
 };
 use crate::service::ClusteredService;
 
@@ -23,7 +22,9 @@ impl TestCluster {
         member: usize,
         make_service: impl Fn() -> S + 'static,
     ) -> Result<(), Failure> {
-        let build = self.testbed.add_build(build_of(make_service));
+        let build = self
+            .testbed
+            .add_build(build_of(Rc::new(make_service), None));
         self.install(member, build)
     }
 
@@ -37,7 +38,8 @@ impl TestCluster {
         make_service: impl Fn() -> S + 'static,
     ) -> Result<(), Failure> {
         let (build, leader) = (
-            self.testbed.add_build(build_of(make_service)),
+            self.testbed
+                .add_build(build_of(Rc::new(make_service), None)),
             self.leader()?,
         );
         (1..=MEMBERS).try_for_each(|step| self.install((leader + step) % MEMBERS, build))
@@ -64,8 +66,4 @@ impl TestCluster {
         self.testbed.set_build(member, build);
         self.restart(member)
     }
-}
-
-fn build_of<S: ClusteredService + 'static>(make_service: impl Fn() -> S + 'static) -> MakeService {
-    Rc::new(move |links| Box::new(Recorder::new(make_service(), None, links)))
 }
