@@ -1,11 +1,21 @@
 //! The core of every simulated cluster: that of a seed's scenario, and that of a scene.
 
-use taranis_runtime::sim::{HostId, Settings, Simulation};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
-use super::{configs::machine_of, observer::Observer};
-use crate::node::simulated::Machine;
-#[cfg(test)]
-use crate::node::{NodeBuilder, NodeError, NodeSettings};
+use taranis_runtime::{
+    mem::counters::CountersReader,
+    sim::{HostId, Settings, Simulation},
+};
+
+use super::{
+    configs::{AERON_DIR, DATA_DIR, machine_of},
+    observer::Observer,
+    roster::roster_file,
+};
+use crate::{admin::local::driver_counters, consensus::roster::Stored, node::simulated::Machine};
 
 /// Simulated machines, and an observer of the members that run on them.
 pub(crate) struct SimCluster {
@@ -31,6 +41,42 @@ impl SimCluster {
         self.machines[at].host
     }
 
+    pub(crate) fn is_alive(&self, at: usize) -> bool {
+        self.machines[at].is_alive(&self.simulation)
+    }
+
+    /// Returns the counters of a machine's present or last driver, also if it is not observed.
+    pub(crate) fn driver_counters(&self, at: usize) -> Option<CountersReader> {
+        let names = self.simulation.names(self.host(at));
+        Some(driver_counters(&names, Path::new(AERON_DIR))?.1)
+    }
+
+    /// Returns the value of the first of those counters that has this type.
+    pub(crate) fn counter_of(&self, at: usize, type_id: i32) -> Option<i64> {
+        let counters = self.driver_counters(at)?;
+        let found = counters.iter().find(|it| it.type_id() == type_id);
+        found.map(|it| it.value())
+    }
+
+    /// Returns the paths of a machine's archive and cluster files.
+    pub(crate) fn paths(&self, at: usize) -> Vec<PathBuf> {
+        let list = |name| {
+            let directory = Path::new(DATA_DIR).join(name);
+            let files = self.simulation.list(self.host(at), &directory);
+            (files.into_iter().flatten()).map(move |it| directory.join(it.name))
+        };
+        list("archive").chain(list("cluster")).collect()
+    }
+
+    pub(crate) fn read_file(&self, at: usize, path: &Path) -> io::Result<Vec<u8>> {
+        self.simulation.read_file(self.host(at), path)
+    }
+
+    /// Returns the content of a machine's `roster.dat`.
+    pub(crate) fn stored_on(&self, at: usize) -> Option<Stored> {
+        Stored::decode(&self.read_file(at, &roster_file()).ok()?).ok()
+    }
+
     /// Empties a stopped member's directories.
     pub(crate) fn wipe(&mut self, at: usize) {
         self.machines[at].wipe(&mut self.simulation);
@@ -42,78 +88,5 @@ impl SimCluster {
 
     pub(crate) fn run_for(&mut self, ns: u64) {
         self.simulation.run_for(ns);
-    }
-}
-
-/// The steps of the scenes, which panic if one fails.
-#[cfg(test)]
-impl SimCluster {
-    pub(crate) fn is_alive(&self, at: usize) -> bool {
-        self.machines[at].is_alive(&self.simulation)
-    }
-
-    /// Gives a stopped machine a copy of another's directories in place of its own.
-    pub(crate) fn copy_disk(&mut self, from: usize, to: usize) {
-        self.wipe(to);
-        let (from, to) = (self.host(from), self.host(to));
-        for directory in ["archive", "cluster"] {
-            let directory = std::path::Path::new(super::configs::DATA_DIR).join(directory);
-            for file in self.simulation.list(from, &directory).unwrap_or_default() {
-                let path = directory.join(file.name);
-                if let Ok(bytes) = self.simulation.read_file(from, &path) {
-                    self.simulation.write_file(to, &path, &bytes).unwrap();
-                }
-            }
-        }
-    }
-
-    /// Creates `count` machines for members with any service.
-    pub(crate) fn new(world: Settings, count: usize) -> Self {
-        Self::observed(world, count, Observer::of_any_service(count))
-    }
-
-    /// Starts a member whose components `add` adds, and observes it.
-    pub(crate) fn try_start(
-        &mut self,
-        at: usize,
-        settings: &NodeSettings,
-        add: impl FnOnce(&mut NodeBuilder) -> Result<(), NodeError>,
-    ) -> Result<(), super::SimError> {
-        self.machines[at].start(&mut self.simulation, settings, add)?;
-        let names = self.simulation.names(self.host(at));
-        self.observer.on_start(at, &names);
-        Ok(())
-    }
-
-    /// Starts a complete member with one service.
-    #[track_caller]
-    pub(crate) fn start(
-        &mut self,
-        at: usize,
-        settings: &NodeSettings,
-        service: impl crate::service::ClusteredService + 'static,
-    ) {
-        self.start_with(at, settings, |builder| {
-            crate::node::simulated::add_member(builder, settings, Box::new(service))
-        });
-    }
-
-    #[track_caller]
-    pub(crate) fn start_with(
-        &mut self,
-        at: usize,
-        settings: &NodeSettings,
-        add: impl FnOnce(&mut NodeBuilder) -> Result<(), NodeError>,
-    ) {
-        self.try_start(at, settings, add).unwrap();
-    }
-
-    /// Kills a member after `steps` more simulation steps, and waits until it is dead.
-    pub(crate) fn kill(&mut self, at: usize, steps: u64) {
-        self.machines[at].kill_after(&mut self.simulation, steps);
-        while self.is_alive(at) {
-            self.run_for(1_000_000);
-        }
-        self.observer.on_kill(at);
     }
 }

@@ -35,11 +35,6 @@ pub(super) fn roster_file() -> PathBuf {
     Path::new(DATA_DIR).join("cluster").join(FILE_NAME)
 }
 
-/// Returns the content of a machine's `roster.dat`.
-pub(super) fn stored_on(simulation: &Simulation, host: HostId) -> Option<Stored> {
-    Stored::decode(&simulation.read_file(host, &roster_file()).ok()?).ok()
-}
-
 /// Makes the first of `members` the founder of a cluster, as `taranis cluster init` does.
 pub(super) fn found(simulation: &mut Simulation, host: HostId, members: &Members, random: u64) {
     let (mut members, incarnation) = (members.iter(), Incarnation::drawn(random));

@@ -76,13 +76,13 @@ impl BackupCheck {
     /// Notes what the backup reports and lists. Call it before a stopped one is started again.
     pub(super) fn observe(&mut self, plan: &Plan, nodes: &Nodes<'_>) {
         let (at, cluster) = (plan.backup(), &nodes.cluster);
-        let is_up = cluster.machines[at].is_alive(&cluster.simulation);
+        let is_up = cluster.is_alive(at);
         if !std::mem::replace(&mut self.was_up, is_up && !self.is_suspended) || self.is_suspended {
             return;
         }
         if !is_up || cluster.now_ns() >= self.next_look_ns {
             self.next_look_ns = cluster.now_ns() + LOOK_NS;
-            let position = nodes.counter_of(at, type_id::BACKUP_LIVE_LOG_POSITION);
+            let position = cluster.counter_of(at, type_id::BACKUP_LIVE_LOG_POSITION);
             self.reported = self.reported.max(position.unwrap_or(0));
             self.recordings.extend(files::listed(cluster, at));
         }
@@ -187,7 +187,7 @@ fn check_restored(nodes: &mut Nodes<'_>, at: usize, reported: i64) -> Result<(),
         if let Some(shown) = shown.filter(|it| it.is_leader() && it.service.count >= bids) {
             break shown;
         }
-        if !cluster.machines[at].is_alive(&cluster.simulation) {
+        if !cluster.is_alive(at) {
             let error = cluster.machines[at].exit_error();
             return broken(format!("a member from the backup exits: {error}"));
         }

@@ -12,7 +12,6 @@ use crate::{
     sim::{
         error::SimError,
         plan::{Kind, Plan},
-        roster::stored_on,
     },
 };
 
@@ -150,7 +149,7 @@ impl Procedure {
 
 /// Returns whether a voter's roster has the member that never starts.
 pub(super) fn lists_absent(nodes: &Nodes<'_>, voter: usize) -> bool {
-    let stored = stored_on(&nodes.cluster.simulation, nodes.cluster.host(voter));
+    let stored = nodes.cluster.stored_on(voter);
     stored.is_some_and(|it| {
         it.roster()
             .is_some_and(|it| it.entry(ABSENT as i32).is_some())

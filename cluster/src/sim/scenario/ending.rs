@@ -20,7 +20,6 @@ use crate::{
         error::SimError,
         observer::WATCHED,
         plan::{Feature, Kind},
-        roster::stored_on,
         workloads::gateway::Refusal,
     },
 };
@@ -110,8 +109,11 @@ fn finish_roll_out(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     // Before a cluster has an identity, a new disk joins only without a roster, as the leader's warning says.
     let (voters, cluster) = (0..plan.shape.voters, &scenario.nodes.cluster);
     let has_none = |at| !files::has_identity(cluster, at);
-    let stored = |at| stored_on(&cluster.simulation, cluster.host(at));
-    let is_blank = |at: &usize| stored(*at).is_some_and(|it| it.standing == Standing::Blank);
+    let is_blank = |at: &usize| {
+        cluster
+            .stored_on(*at)
+            .is_some_and(|it| it.standing == Standing::Blank)
+    };
     if plan.has(Feature::LateRoster) && voters.clone().all(has_none) {
         for at in voters.clone().filter(is_blank).collect::<Vec<_>>() {
             scenario.nodes.all[at].is_turned_on = false;
@@ -129,7 +131,7 @@ fn finish_roll_out(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     scenario.wait_for_all("all members to be back")?;
     scenario.wait("all members to have the right roster", |it| {
         voters.clone().all(|voter| {
-            let stored = stored_on(&it.nodes.cluster.simulation, it.nodes.cluster.host(voter));
+            let stored = it.nodes.cluster.stored_on(voter);
             let has_roster = stored.is_some_and(|it| it.roster().is_some());
             (has_roster || !turns_on || !plan.has(Feature::LateRoster))
                 && !lists_absent(&it.nodes, voter)

@@ -356,9 +356,8 @@ fn proceed(scenario: &mut Scenario<'_>, active: &mut Active, is_over: bool) -> b
         State::CrashLoop(is_away) => {
             *is_away = now_ns < active.began_ns + active.fault.lasts_ns / 2;
             // Few of a backup's steps are those in which its files change.
-            let records = nodes
-                .counter_of(node, type_id::RECORDING_POSITION)
-                .is_some();
+            let recorded = nodes.cluster.counter_of(node, type_id::RECORDING_POSITION);
+            let records = recorded.is_some();
             if nodes.is_up(node) && active.rng.u8(..if records { 3 } else { 200 }) == 0 {
                 nodes.kill_after(node, active.rng.u64(..KILL_WITHIN));
             }

@@ -134,7 +134,7 @@ impl Damaged {
 
     /// Returns whether the file still exists, and is unreadable or has one of the wrong bytes.
     pub(super) fn remains(&self, cluster: &SimCluster) -> bool {
-        match (cluster.simulation).read_file(cluster.host(self.node), &self.path) {
+        match cluster.read_file(self.node, &self.path) {
             Ok(bytes) => (self.changes.iter()).any(|(at, it)| bytes.get(*at) == Some(it)),
             Err(error) => error.kind() != io::ErrorKind::NotFound,
         }
@@ -154,7 +154,7 @@ fn name_of(path: &Path) -> &str {
 }
 
 fn read(cluster: &SimCluster, node: usize, path: &Path) -> Option<Vec<u8>> {
-    cluster.simulation.read_file(cluster.host(node), path).ok()
+    cluster.read_file(node, path).ok()
 }
 
 fn read_in(cluster: &SimCluster, node: usize, directory: &str, name: &str) -> Option<Vec<u8>> {
@@ -163,11 +163,7 @@ fn read_in(cluster: &SimCluster, node: usize, directory: &str, name: &str) -> Op
 
 /// Returns the paths of a node's files, without the mark files.
 pub(super) fn paths(cluster: &SimCluster, node: usize) -> Vec<PathBuf> {
-    let list = |directory: PathBuf| {
-        let files = cluster.simulation.list(cluster.host(node), &directory);
-        (files.into_iter().flatten()).map(move |it| directory.join(it.name))
-    };
-    let all = list(path_of("archive", "")).chain(list(path_of("cluster", "")));
+    let all = cluster.paths(node).into_iter();
     all.filter(|it| !name_of(it).contains("-mark")).collect()
 }
 

@@ -168,7 +168,9 @@ impl Mistake {
             } else if is_due {
                 nodes.kill(node);
             } else if node == backup {
-                let position = nodes.counter_of(node, type_id::BACKUP_LIVE_LOG_POSITION);
+                let position = nodes
+                    .cluster
+                    .counter_of(node, type_id::BACKUP_LIVE_LOG_POSITION);
                 victim.has_gone_on |= nodes.is_up(node) && position > Some(0);
             } else {
                 victim.has_gone_on |= nodes.is_voting(node);

@@ -1,7 +1,5 @@
 //! The machines of a run, and the supervisor that starts their processes and restarts them.
 
-use std::path::Path;
-
 use taranis_runtime::sim::{Act, HostId, SimAction, Simulation, Sink, Words};
 use taranis_transport::cnc::{
     CNC_FILE,
@@ -10,7 +8,6 @@ use taranis_transport::cnc::{
 
 use super::{faults::Active, links, settings};
 use crate::{
-    admin::local::driver_counters,
     consensus::roster::{Roster, RosterVersion},
     module::monitoring::counters::SERVICE_VERSION,
     node::{ModuleChoice, NodeSettings, simulated::Machine},
@@ -26,7 +23,7 @@ use crate::{
         machine,
         observer::{MemberState, Observer, WATCHED},
         plan::{Feature, Kind, Plan},
-        roster::{Operator, found, stored_on},
+        roster::{Operator, found},
         stray,
         workloads::{
             neighbour::add_neighbour,
@@ -190,14 +187,6 @@ impl<'p> Nodes<'p> {
         self.cluster.observer.shown(member)
     }
 
-    /// Returns the value of a counter of a node's present or last process, also if it is not observed.
-    pub(super) fn counter_of(&self, node: usize, type_id: i32) -> Option<i64> {
-        let names = self.cluster.simulation.names(self.cluster.host(node));
-        let (_, counters) = driver_counters(&names, Path::new(configs::AERON_DIR))?;
-        let found = counters.iter().find(|it| it.type_id() == type_id);
-        found.map(|it| it.value())
-    }
-
     pub(super) fn is_up(&self, node: usize) -> bool {
         self.all[node].life == Life::Up
     }
@@ -207,7 +196,7 @@ impl<'p> Nodes<'p> {
         if !self.is_up(voter) || self.shown(voter).is_none_or(|it| !it.is_settled()) {
             return false;
         }
-        let stored = |node| stored_on(&self.cluster.simulation, self.cluster.host(node));
+        let stored = |node| self.cluster.stored_on(node);
         let (own, leaders) = (stored(voter), stored(self.latest_leader));
         let rosters = [&own, &leaders].map(|it| it.as_ref()?.roster());
         let (id, incarnation) = (voter as i32, own.as_ref().map(|it| it.incarnation));
@@ -228,7 +217,7 @@ impl<'p> Nodes<'p> {
         let members = self.plan.members();
         let roster_of = |member: usize| {
             let is_settled = self.shown(member).is_some_and(|it| it.is_settled());
-            let stored = stored_on(&self.cluster.simulation, self.cluster.host(member))?;
+            let stored = self.cluster.stored_on(member)?;
             let roster = stored.roster()?;
             let counts = is_settled || roster.stamp != RosterVersion::FOUNDING;
             (counts && self.all[member].disk == Disk::Own).then(|| roster.clone())

@@ -61,7 +61,7 @@ use self::{
         },
         fixture::{Fixture, extends},
         ledger::{Ledger, Load, add_counters, mix, words},
-        machines::{address, data, snapshot_messages},
+        machines::{DiskImage, address, data, snapshot_messages},
         messages::Messages,
         querying::Register,
         roster_stage::{MACHINES, RosterStage, member, members},
@@ -82,7 +82,7 @@ use super::{
     },
     machine::add_backup,
     observer::Observer,
-    roster::{found, stored_on},
+    roster::found,
     workloads::{
         gateway::{Gateway, GatewayControl},
         tally::Tally,
@@ -90,7 +90,6 @@ use super::{
     },
 };
 use crate::{
-    admin::local::driver_counters,
     client::{
         ClientEvent, ClusterClient, ClusterContext, ClusterError, ClusterSession, Connect, Egress,
         Level, QueryOptions,

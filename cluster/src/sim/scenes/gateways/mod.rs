@@ -31,7 +31,7 @@ fn with_roster(stage: &mut Stage) {
     found(&mut stage.simulation, host, &members, 1);
     stage.start_all();
     stage.until("all members vote", |stage| {
-        let stored = ALL.map(|at| stored_on(&stage.simulation, stage.host(at)));
+        let stored = ALL.map(|at| stage.stored_on(at));
         let voters = stored.map(|it| Some(it?.roster()?.voters().count()));
         voters == [Some(ALL.len()); 3]
     });

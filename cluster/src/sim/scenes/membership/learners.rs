@@ -1,7 +1,7 @@
 //! Learners that must not hold the voters up, and learners for which the voters must wait (09 §19.4
 //! K 11 and K 13).
 
-use super::{fixtures::roster_stage::DiskImage, *};
+use super::*;
 
 #[test]
 fn a_paused_learner_that_awaits_its_promotion_does_not_stall_an_only_voter() {

@@ -151,11 +151,10 @@ fn a_member_without_its_roster_or_its_votes_returns_as_a_new_incarnation() {
         stage.call(5);
         stage.settle(&[0, 1, 2], &[]);
         stage.kill(at);
-        let host = stage.host(at);
-        let before = stored_on(&stage.cluster.simulation, host).unwrap();
-        stage.cluster.simulation.remove_file(host, &lost).unwrap();
+        let before = stage.stored_on(at).unwrap();
+        stage.remove_file(at, &lost);
         stage.start(at);
-        let after = stored_on(&stage.cluster.simulation, host).unwrap();
+        let after = stage.stored_on(at).unwrap();
         assert!(after.incarnation != before.incarnation && after.roster().is_none());
         stage.settle(&[0, 1, 2], &[]);
     }
@@ -188,8 +187,7 @@ fn a_member_of_another_cluster_at_a_members_address_is_ignored_and_named() {
     stage.kill(2);
     stage.set_links_between(&[2], &[0, 1], Act::Heal);
     // The other cluster has come to list the first two machines too.
-    let host = stage.host(2);
-    let mut stored = stored_on(&stage.cluster.simulation, host).unwrap();
+    let mut stored = stage.stored_on(2).unwrap();
     if let Standing::Known(roster) = &mut stored.standing {
         let added = [0, 1].map(|at| Entry::added(member(at), Wanted::Voter));
         roster.entries.extend(added);

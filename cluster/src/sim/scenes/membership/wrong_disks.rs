@@ -119,7 +119,7 @@ fn a_blank_member_blocks_no_election_after_a_power_failure_before_the_first_rost
     let mut stage = turning_on(7);
     (0..2).for_each(|at| stage.cut_power(at));
     stage.start_each(ALL);
-    let blank = stored_on(&stage.cluster.simulation, stage.host(2)).unwrap();
+    let blank = stage.stored_on(2).unwrap();
     stage.settle(&ALL, &[]);
     assert!(stage.roster(0).unwrap().names(2, blank.incarnation));
     assert_eq!(ALL.map(|at| stage.count(at)), [5; 3]);

@@ -5,7 +5,6 @@ use taranis_runtime::io::Disk as _;
 use super::*;
 use crate::storage::missing_data::{self, MissingData};
 
-type Files = Vec<(PathBuf, Vec<u8>)>;
 /// Selects files by their path below the data directory.
 type Selection = fn(&str) -> bool;
 
@@ -29,15 +28,16 @@ fn serving() -> Stage {
     stage
 }
 
+/// Returns the paths of a member's files below the data directory.
+fn names(cluster: &SimCluster, at: usize) -> impl Iterator<Item = String> + use<> {
+    let name = |path: PathBuf| path.strip_prefix(DATA_DIR).unwrap().display().to_string();
+    cluster.paths(at).into_iter().map(name)
+}
+
 /// Removes files of a stopped member, and returns them.
-fn take(stage: &mut SimCluster, at: usize, selection: impl Fn(&str) -> bool) -> Files {
-    let names = ["archive", "cluster"].into_iter().flat_map(|directory| {
-        let files = stage.list(at, directory).into_iter();
-        files.map(move |it| format!("{directory}/{}", it.name))
-    });
-    let paths: Vec<_> = names.filter(|it| selection(it)).map(data).collect();
+fn take(stage: &mut SimCluster, at: usize, selection: impl Fn(&str) -> bool) -> DiskImage {
     let mut files = Vec::new();
-    for path in paths {
+    for path in names(stage, at).filter(|it| selection(it)).map(data) {
         files.extend(stage.read_file(at, &path).map(|it| (path.clone(), it)));
         stage.remove_file(at, &path);
     }
@@ -49,8 +49,8 @@ fn swap(
     stage: &mut SimCluster,
     at: usize,
     selection: impl Fn(&str) -> bool,
-    files: Files,
-) -> Files {
+    files: DiskImage,
+) -> DiskImage {
     let former = take(stage, at, selection);
     for (path, bytes) in files {
         stage.write_file(at, &path, &bytes);
@@ -59,14 +59,14 @@ fn swap(
 }
 
 /// Restarts the cluster without some files of the `wrong` members, and returns those files.
-fn start_without(stage: &mut Stage, wrong: &[usize], selection: Selection) -> Vec<Files> {
+fn start_without(stage: &mut Stage, wrong: &[usize], selection: Selection) -> Vec<DiskImage> {
     stage.kill_each(ALL);
     let taken = wrong.iter().map(|at| take(stage, *at, selection)).collect();
     stage.start_each(ALL);
     taken
 }
 
-fn correct(stage: &mut Stage, wrong: &[usize], selection: Selection, taken: Vec<Files>) {
+fn correct(stage: &mut Stage, wrong: &[usize], selection: Selection, taken: Vec<DiskImage>) {
     stage.kill_each(ALL);
     for (at, files) in wrong.iter().zip(taken) {
         swap(stage, *at, selection, files);
@@ -255,11 +255,7 @@ fn assert_survives(suffix: &str, wrong: &[usize], is_emptied: bool) {
 #[test]
 #[ignore = "long"]
 fn no_file_that_is_missing_or_empty_for_one_start_costs_any_data() {
-    let stage = serving();
-    let files = ["archive", "cluster"].into_iter().flat_map(|directory| {
-        let names = stage.list(0, directory).into_iter().map(|it| it.name);
-        names.map(move |name| format!("{directory}/{name}"))
-    });
+    let files = names(&serving(), 0);
     let mut failed = Vec::new();
     for suffix in files.chain([".rec", ".sum", "identity.txt"].map(str::to_owned)) {
         for wrong in [&ALL[2..], &ALL[1..], &ALL] {

@@ -4,36 +4,24 @@
 use super::*;
 use crate::backup::former::FORMER_LOG;
 
-type Volume = Vec<(PathBuf, Vec<u8>)>;
-
 /// Kills all members, and returns their files.
-fn take_volumes(stage: &mut Stage) -> [Volume; 3] {
+fn take_volumes(stage: &mut Stage) -> [DiskImage; 3] {
     stage.kill_each(ALL);
-    ALL.map(|at| {
-        let files = ["archive", "cluster"].into_iter().flat_map(|directory| {
-            let names = stage.list(at, directory).into_iter();
-            names.map(move |it| data(directory).join(it.name))
-        });
-        let read = |path: PathBuf| Some((path.clone(), stage.read_file(at, &path).ok()?));
-        files.filter_map(read).collect()
-    })
+    ALL.map(|at| stage.disk_image(at))
 }
 
 /// Starts the stopped members on these files, with a new client. Returns the leader.
-fn start_on(stage: &mut Stage, volumes: &[Volume; 3]) -> usize {
+fn start_on(stage: &mut Stage, volumes: &[DiskImage; 3]) -> usize {
     stage.client.kill(&mut stage.cluster.simulation);
     for (at, volume) in volumes.iter().enumerate() {
-        stage.wipe(at);
-        for (path, bytes) in volume {
-            stage.write_file(at, path, bytes);
-        }
+        stage.restore_disk(at, volume);
     }
     stage.start_all()
 }
 
 /// Returns a cluster that is back on older volumes, and the volumes that it has lost. The backup runs, and
 /// has the only copy of 20 messages.
-fn gone_back(lost_terms: usize) -> (Stage, [Volume; 3]) {
+fn gone_back(lost_terms: usize) -> (Stage, [DiskImage; 3]) {
     let (mut stage, _) =
         Stage::with_settings(|it| it.backup.interval = Nanos(50_000_000)).started();
     stage.call(5);
