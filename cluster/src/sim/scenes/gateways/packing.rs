@@ -105,8 +105,7 @@ fn the_log_is_marked_only_for_a_window_and_once_every_member_has_answered() {
     assert!(trader.packed.get() > 800 && is_marked(&mut stage));
 
     // The members learn of the mark from their snapshots, and a further one has it too.
-    stage.kill_each(ALL);
-    stage.start_each(ALL);
+    stage.restart_all();
     let before = trader.packed.get();
     trader.trade(&mut stage, 3_000, 3_000);
     assert!(trader.packed.get() > before + 800 && is_marked(&mut stage));

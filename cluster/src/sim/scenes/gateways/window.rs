@@ -38,8 +38,7 @@ fn trade_through_faults(start_members: fn(&mut Stage)) -> Report {
 
     exchange.stage.snapshot(&ALL);
     exchange.begin_burst();
-    exchange.stage.kill_each(ALL);
-    exchange.stage.start_each(ALL);
+    exchange.stage.restart_all();
     let report = exchange.await_fills();
     assert_eq!(report.fills, Some((1, 12_000)));
     report

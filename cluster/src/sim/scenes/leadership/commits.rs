@@ -46,7 +46,7 @@ fn the_commit_of_a_snapshot_request_is_not_held_back() {
         stage.call(1);
         stage.settle();
         let before = stage.committed(leader);
-        stage.until("it is requested", |it| it.request_snapshot().is_some());
+        stage.begin_snapshot();
         stage.watch(MS / 10, SECOND_NS, |it| it.committed(leader) != before);
         stage.run_for(2_000_000);
         assert!((0..3).all(|at| stage.committed(at) > before));

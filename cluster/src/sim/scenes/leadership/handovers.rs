@@ -114,9 +114,7 @@ fn change_leader_in_stall(stall_ns: u64, change_leader: Ending) -> (Stage, Share
     let answered = start_asker(&mut stage);
     stage.act(Act::Stall(services[leader], stall_ns));
     change_leader(&mut stage, leader);
-    stage.until("another leads", |it| {
-        it.leader().is_some_and(|at| at != leader)
-    });
+    stage.await_successor_of(leader);
     (stage, answered, counts)
 }
 

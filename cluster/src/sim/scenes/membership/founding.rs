@@ -35,11 +35,7 @@ fn grown(seed: u64, set: fn(&mut NodeSettings)) -> RosterStage {
 
 #[track_caller]
 fn assert_founds_nothing(stage: &mut RosterStage) {
-    let until_ns = stage.now_ns() + LISTENED_NS;
-    stage.until("time passes", |stage| {
-        assert!(!stage.is_settled(0));
-        stage.now_ns() > until_ns
-    });
+    stage.assert_for(LISTENED_NS, "it may not found", |it| !it.is_settled(0));
 }
 
 #[track_caller]
@@ -221,9 +217,7 @@ fn a_founder_serves_once_a_second_of_three_members_votes_and_names_the_third() {
     stage.await_leader();
     stage.restart(0);
     assert_awaits(&mut stage, "1 2");
-    stage.until("a snapshot is requested", |it| {
-        it.request_snapshot().is_some()
-    });
+    stage.begin_snapshot();
     stage.until("it is taken", |it| it.state(0).snapshots == 1);
 
     block_log(&mut stage, &[2]);

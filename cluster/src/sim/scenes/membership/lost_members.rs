@@ -62,11 +62,8 @@ fn a_wiped_founder_founds_no_new_cluster_and_rejoins_as_a_learner_first() {
 /// Runs the simulation for a while, and asserts that these nodes neither lead nor follow.
 #[track_caller]
 fn stay_outside(stage: &mut RosterStage, nodes: &[usize], ns: u64) {
-    let until_ns = stage.now_ns() + ns;
-    stage.until("time passes", |stage| {
-        let mut shown = nodes.iter().filter_map(|at| stage.shown(*at));
-        assert!(shown.all(|it| !it.is_settled()));
-        stage.now_ns() > until_ns
+    stage.assert_for(ns, "they must stay outside", |it| {
+        nodes.iter().all(|at| !it.is_settled(*at))
     });
 }
 

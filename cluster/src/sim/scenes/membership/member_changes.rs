@@ -199,7 +199,7 @@ fn a_learner_joins_by_a_snapshot_takes_its_own_and_follows_each_leader() {
     let snapshot = |stage: &mut RosterStage, at: usize| {
         stage.call(20);
         let before = stage.state(at).snapshots;
-        stage.until("it is requested", |it| it.request_snapshot().is_some());
+        stage.begin_snapshot();
         stage.until("it is taken", |it| it.state(at).snapshots > before);
     };
     (0..3).for_each(|_| snapshot(&mut stage, 0));

@@ -236,8 +236,7 @@ fn a_rejected_message_is_answered_and_stops_no_member_now_or_on_replay() {
             let counts = [crate::service::REJECTIONS, errors].map(|it| stage.counter(member, it));
             assert_eq!(counts, [Some(3), Some(0)]);
         }
-        stage.kill_each(ALL);
-        stage.start_each(ALL);
+        stage.restart_all();
     }
 }
 

@@ -92,9 +92,7 @@ fn a_member_whose_service_replays_is_neither_ready_nor_stalled() {
         let (mut stage, leader) = stage_with_log();
         let at = (leader + 1) % 3;
         if has_new_disk {
-            stage.kill(at);
-            stage.wipe(at);
-            stage.start(at);
+            stage.replace_disk(at);
         }
         let slow = Slow::restart(&mut stage, at);
         while slow.applied.get() < MESSAGES - 1 {
@@ -165,9 +163,7 @@ fn a_leader_chooses_a_successor_that_has_caught_up() {
         } else {
             stage.request_transfer(None).unwrap();
         }
-        stage.until("another leads", |it| {
-            it.leader().is_some_and(|it| it != leader)
-        });
+        stage.await_successor_of(leader);
         assert_ne!(stage.leader(), Some(slow.at), "{offset} {is_stopping}");
     }
 }

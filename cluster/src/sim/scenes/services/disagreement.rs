@@ -114,15 +114,6 @@ fn serves(stage: &mut Stage, member: usize) -> bool {
     stage.is_settled(member) && condition(stage, member).is_healthy
 }
 
-#[track_caller]
-fn assert_no_leader(stage: &mut Stage) {
-    let until_ns = stage.now_ns() + 3 * SECOND_NS;
-    stage.until("time passes", |it| {
-        assert_eq!(it.leader(), None);
-        it.now_ns() > until_ns
-    });
-}
-
 fn accept_history(stage: &mut Stage, member: usize) {
     stage.kill(member);
     let path = data("cluster").join(checkpoints::FILE_NAME);
@@ -135,7 +126,7 @@ fn without_a_majority_no_member_serves_until_an_operator_accepts_one_build() {
         let mut stage = start(builds);
         start_trickle(&mut stage);
         stage.pass(5 * SECOND_NS);
-        assert_no_leader(&mut stage);
+        stage.assert_no_leader(3 * SECOND_NS);
         assert!(ALL.iter().all(|at| differs(&stage, *at)));
 
         // Each replay agrees with its member's own checkpoints.
@@ -143,7 +134,7 @@ fn without_a_majority_no_member_serves_until_an_operator_accepts_one_build() {
             stage.cut_power(member);
             restart_as(&mut stage, member, builds[member]);
         }
-        assert_no_leader(&mut stage);
+        stage.assert_no_leader(3 * SECOND_NS);
 
         (ALL.into_iter()).for_each(|member| accept_history(&mut stage, member));
         stage.service = builds[0];
@@ -160,7 +151,7 @@ fn one_against_one_serve_nothing_and_the_third_member_decides() {
         stage.kill(2);
         start_trickle(&mut stage);
         stage.pass(6 * SECOND_NS);
-        assert_no_leader(&mut stage);
+        stage.assert_no_leader(3 * SECOND_NS);
         assert!(differs(&stage, 0) && differs(&stage, 1));
 
         // Its log is the shortest, so one of the others must first pass the rest on.

@@ -97,9 +97,7 @@ fn a_transfer_a_graceful_stop_and_an_election_choose_the_checked_member() {
         for (unchecked, checked) in [(0, 1), (1, 0)] {
             let mut stage = start(&[unchecked]);
             end(&mut stage);
-            stage.until("another member leads", |it| {
-                it.leader().is_some_and(|at| at != 2)
-            });
+            stage.await_successor_of(2);
             assert_eq!(stage.leader(), Some(checked));
         }
     }

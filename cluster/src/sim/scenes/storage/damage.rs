@@ -91,11 +91,6 @@ impl Scene {
         self.until("it is scrubbed", |it| it.observer.has_scrubbed(member));
     }
 
-    /// Runs for some seconds, and restarts the members that ask for it.
-    pub(super) fn pass_seconds(&mut self, seconds: u64) {
-        (0..seconds).for_each(|_| self.stage.pass(SECOND_NS));
-    }
-
     #[track_caller]
     fn assert_complete(&mut self) {
         let sent = self.sent;
@@ -458,8 +453,7 @@ fn a_new_snapshot_covers_a_range_that_is_damaged_on_all_members() {
     scene.until("there is a snapshot", |stage| {
         ALL.iter().all(|it| !stage.snapshots(*it).is_empty())
     });
-    scene.stage.kill_each(ALL);
-    scene.stage.start_each(ALL);
+    scene.stage.restart_all();
     scene.pass_seconds(3);
     scene.assert_complete();
 }

@@ -167,7 +167,7 @@ fn an_empty_member_joins_although_every_copy_of_the_snapshot_is_damaged() {
 fn a_new_learner_starts_from_the_snapshot() {
     let mut stage = RosterStage::founded(1, &ALL);
     stage.call(3);
-    stage.until("it is requested", |it| it.request_snapshot().is_some());
+    stage.begin_snapshot();
     stage.pass(SECOND_NS / 5);
     stage.call(3);
     let messages = Messages::capture();

@@ -98,9 +98,7 @@ fn interrupt_snapshot(stream_id: i32) -> (Stage, usize, Recording) {
     stage.call(5);
     stage.snapshot(&ALL);
     stage.call(5);
-    stage.until("a snapshot is requested", |it| {
-        it.request_snapshot().is_some()
-    });
+    stage.begin_snapshot();
     stage.step_until("the recording exists", |stage| {
         stage.leaks(member).iter().any(|it| it.ends_with(&part))
     });

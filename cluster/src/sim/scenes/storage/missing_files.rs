@@ -75,15 +75,6 @@ fn correct(stage: &mut Stage, wrong: &[usize], selection: Selection, taken: Vec<
 }
 
 #[track_caller]
-fn assert_elects_no_leader(stage: &mut impl Fixture) {
-    let until_ns = stage.now_ns() + SECOND_NS;
-    stage.until("time passes", |stage| {
-        assert_eq!(stage.leader(), None);
-        stage.now_ns() > until_ns
-    });
-}
-
-#[track_caller]
 fn assert_has_everything(stage: &mut Stage) {
     stage.settle();
     assert_eq!(stage.count(), ANSWERED);
@@ -94,9 +85,9 @@ fn assert_waits_for(selection: Selection) {
     let mut stage = serving();
     for wrong in [&ALL[1..], &ALL] {
         let taken = start_without(&mut stage, wrong, selection);
-        assert_elects_no_leader(&mut stage);
+        stage.assert_no_leader(SECOND_NS);
         start_without(&mut stage, &[], selection);
-        assert_elects_no_leader(&mut stage);
+        stage.assert_no_leader(SECOND_NS);
         correct(&mut stage, wrong, selection, taken);
         assert_has_everything(&mut stage);
     }
@@ -137,7 +128,7 @@ fn assert_roster_waits_for(selection: Selection) {
     let taken = ALL.map(|at| take(&mut stage, at, selection));
     for _ in 0..2 {
         stage.start_each(ALL);
-        assert_elects_no_leader(&mut stage);
+        stage.assert_no_leader(SECOND_NS);
         stage.kill_each(ALL);
     }
     for (at, files) in taken.into_iter().enumerate() {
@@ -160,9 +151,9 @@ fn members_whose_archives_are_older_than_their_commit_positions_wait_for_the_new
     stage.kill_each(ALL);
     let newer = ALL.map(|at| take(&mut stage, at, ARCHIVE)).to_vec();
     correct(&mut stage, &ALL, ARCHIVE, older);
-    assert_elects_no_leader(&mut stage);
+    stage.assert_no_leader(SECOND_NS);
     start_without(&mut stage, &[], ARCHIVE);
-    assert_elects_no_leader(&mut stage);
+    stage.assert_no_leader(SECOND_NS);
     correct(&mut stage, &ALL, ARCHIVE, newer);
     assert_has_everything(&mut stage);
 }

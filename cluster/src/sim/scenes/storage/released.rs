@@ -92,9 +92,7 @@ fn members_keep_the_roster_the_state_and_the_callers_of_the_release() {
     assert_eq!(roster.identity.to_string(), IDENTITY);
 
     // A new snapshot shows what each member has read from the old snapshot and from the log.
-    stage.until("a snapshot is requested", |it| {
-        it.request_snapshot().is_some()
-    });
+    stage.begin_snapshot();
     stage.until("all have taken it", |stage| {
         (0..=LEARNER).all(|at| stage.shown(at).is_some_and(|it| it.snapshots == 1))
     });

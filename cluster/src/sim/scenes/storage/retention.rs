@@ -79,9 +79,7 @@ fn a_member_deletes_the_recordings_of_a_snapshot_that_a_kill_interrupted() {
     stage.call(5);
     stage.snapshot(&ALL);
     stage.call(5);
-    stage.until("a snapshot is requested", |it| {
-        it.request_snapshot().is_some()
-    });
+    stage.begin_snapshot();
     let host = stage.host(member);
     let recording = stage.cluster.simulation.run_until(SECOND_NS, |simulation| {
         !leaked_recordings(simulation, host, None).is_empty()

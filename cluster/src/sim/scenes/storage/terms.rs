@@ -23,9 +23,7 @@ fn a_start_costs_no_archive_requests_for_the_terms_that_its_snapshot_covers() {
         let (mut stage, mut leader) = Stage::new(1).started();
         for _ in 0..terms {
             stage.request_transfer(None).unwrap();
-            stage.until("another leads", |it| {
-                it.leader().is_some_and(|at| at != leader)
-            });
+            stage.await_successor_of(leader);
             leader = stage.settle();
         }
         stage.snapshot(&ALL);

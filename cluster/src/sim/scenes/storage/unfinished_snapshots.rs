@@ -96,7 +96,7 @@ fn stage(seed: u64, set: fn(&mut NodeSettings)) -> Stage {
 
 fn begin(stage: &mut Stage, way: Way, members: &[usize]) {
     hold(way);
-    stage.until("it is requested", |it| it.request_snapshot().is_some());
+    stage.begin_snapshot();
     await_begin(stage, members);
 }
 
@@ -112,11 +112,6 @@ fn isolate(stage: &mut Stage, member: usize) {
     stage.set_links(member, Act::Cut);
     stage.pass(800 * MS);
     stage.set_links(member, Act::Heal);
-}
-
-fn restart_all(stage: &mut Stage) {
-    stage.kill_each(ALL);
-    stage.start_each(ALL);
 }
 
 /// Releases the snapshots, and waits until all members have the same newest one.
@@ -144,7 +139,7 @@ const DISRUPTIONS: [fn(&mut Stage, usize); 7] = [
         stage.terminate(leader);
         stage.start(leader);
     },
-    |stage, _| restart_all(stage),
+    |stage, _| stage.restart_all(),
 ];
 
 /// Asserts that the cluster serves before its snapshot ends, and that no second one is needed.
@@ -170,7 +165,7 @@ fn a_background_snapshot_outlasts_elections_and_delays_no_restart() {
         disrupt(&mut stage, leader);
         assert_serves_and_finishes(&mut stage);
         let count = stage.count();
-        restart_all(&mut stage);
+        stage.restart_all();
         stage.settle();
         assert_eq!(stage.count(), count, "case {seed}");
     }
@@ -214,7 +209,7 @@ fn a_replay_with_many_snapshots_waits_for_none_and_keeps_the_last() {
     }
     let last = stage.committed(leader);
     hold(Way::Background);
-    restart_all(&mut stage);
+    stage.restart_all();
     assert_serves_and_finishes(&mut stage);
     assert_eq!(stage.snapshots(leader), [last]);
 }
@@ -224,7 +219,7 @@ fn a_replay_waits_for_a_snapshot_that_is_written_at_once() {
     let (mut stage, _) = stage(1, |_| {}).started();
     begin(&mut stage, Way::Failing, &ALL);
     hold(Way::AtOnce);
-    restart_all(&mut stage);
+    stage.restart_all();
     stage.until("a replay reaches it", |_| BEGUN.get() != [0; 3]);
     stage.pass(100 * MS);
     assert_eq!(stage.leader(), None);

@@ -14,20 +14,16 @@ fn seconds_behind(stage: &Stage) -> Option<u64> {
     ALL.into_iter().filter_map(of_member).min()
 }
 
-fn pass_seconds(stage: &mut Stage, seconds: u64) {
-    (0..seconds).for_each(|_| stage.pass(SECOND_NS));
-}
-
 #[test]
 fn members_show_a_dead_backup_even_after_they_have_restarted() {
     let (mut stage, _) = Stage::new(1).started();
     stage.pass(SECOND_NS);
     assert_eq!(seconds_behind(&stage), None);
     stage.start_backup();
-    pass_seconds(&mut stage, 20);
+    stage.pass_seconds(20);
     assert!(seconds_behind(&stage).is_some_and(|it| it <= 5));
     stage.kill(BACKUP);
-    pass_seconds(&mut stage, 10);
+    stage.pass_seconds(10);
     assert!(seconds_behind(&stage) >= Some(10));
     for member in ALL {
         stage.restart(member);
