@@ -97,8 +97,7 @@ fn no_member_is_healthy_while_the_network_drops_the_long_datagrams_of_the_log() 
 #[test]
 fn a_leader_with_a_stalled_disk_names_its_archive() {
     let (mut stage, leader) = start_patient();
-    let host = stage.host(leader);
-    stage.cluster.simulation.stall_disk(host, 2 * REPORT_NS);
+    stage.stall_disk(leader, 2 * REPORT_NS);
     stage.calls.left.set(1);
     stage.run_for(REPORT_NS);
     assert_stalled(&stage, leader, "archive_not_recording", "check its disk");
@@ -204,8 +203,8 @@ fn an_idle_suspended_or_busy_cluster_raises_no_alarm() {
     // The leader's disk is so slow that the log is full nearly all the time.
     command(&stage, leader, RESUME);
     for _ in 0..4 {
-        let (host, before) = (stage.host(leader), stage.count());
-        stage.cluster.simulation.stall_disk(host, SECOND_NS);
+        let before = stage.count();
+        stage.stall_disk(leader, SECOND_NS);
         stage.until("some messages are applied", |it| it.count() > before + 8);
     }
     assert_eq!(stage.leader(), Some(leader));

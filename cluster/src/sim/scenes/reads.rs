@@ -147,8 +147,7 @@ fn a_member_runs_a_query_once_however_often_the_client_repeats_it() {
     let mut runs = 0;
     for member in [leader, (leader + 1) % 3] {
         client.read(&mut stage, on(member), b"");
-        let cluster = &mut stage.cluster;
-        cluster.machines[member].stall_service(&mut cluster.simulation, 2 * SECOND_NS);
+        stage.stall_service(member, 2 * SECOND_NS);
         // Any repetition of the first query would have run before the second.
         for _ in 0..2 {
             runs += 1;

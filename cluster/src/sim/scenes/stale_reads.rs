@@ -44,12 +44,7 @@ fn a_leader_that_was_deposed_during_a_pause_answers_no_linearizable_read() {
 fn an_echo_from_before_an_election_confirms_no_later_read() {
     let (mut stage, client, old) = started(Stage::new(1));
     client.listen(false);
-    let mut slow = configs::world(1).link;
-    (slow.delay, slow.loss_ppm) = (Delay::exactly(1_600 * MS), 0);
-    for other in others(old) {
-        let (from, to) = (stage.host(other), stage.host(old));
-        stage.cluster.simulation.set_link(from, to, slow.clone());
-    }
+    stage.set_delay(&others(old), &[old], 1_600 * MS);
     client.offer(on(old), b"before");
     stage.run_for(15 * MS);
     // The leader resumes shortly before the echoes arrive, and then still counts on its quorum.

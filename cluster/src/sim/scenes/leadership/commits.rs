@@ -9,14 +9,7 @@ fn heard(set: fn(&mut NodeSettings)) -> usize {
     (stage.set, stage.log_channel) = (set, "aeron:udp?term-length=256k");
     let follower = (stage.start_all() + 1) % 3;
     // With shorter round trips, the amount of log would make a position urgent in every millisecond.
-    let mut link = configs::world(1).link;
-    (link.loss_ppm, link.delay) = (0, Delay::between(100_000, 100_000));
-    for (from, to) in ALL.into_iter().flat_map(|from| ALL.map(|to| (from, to))) {
-        let (from, to) = (stage.host(from), stage.host(to));
-        if from != to {
-            stage.simulation.set_link(from, to, link.clone());
-        }
-    }
+    stage.set_delay(&ALL, &ALL, 100_000);
     stage.call(1);
     stage.calls.left.set(i64::MAX);
     stage.run_for(30_000_000);

@@ -5,17 +5,8 @@ use super::*;
 const TIMEOUT_NS: u64 = SECOND_NS;
 const FOR_GOOD_NS: u64 = 3_600 * SECOND_NS;
 
-type Hang = fn(&mut Stage, usize, u64);
-
-fn hang_service(stage: &mut Stage, member: usize, ns: u64) {
-    let cluster = &mut stage.cluster;
-    cluster.machines[member].stall_service(&mut cluster.simulation, ns);
-}
-
-fn hang_disk(stage: &mut Stage, member: usize, ns: u64) {
-    let host = stage.host(member);
-    stage.cluster.simulation.stall_disk(host, ns);
-}
+const HANGS: [fn(&mut SimCluster, usize, u64); 2] =
+    [SimCluster::stall_service, SimCluster::stall_disk];
 
 fn set_timeout(settings: &mut NodeSettings) {
     settings.cluster.context.leader_heartbeat_timeout = Nanos(TIMEOUT_NS.cast_signed());
@@ -49,7 +40,7 @@ fn assert_stays(stage: &mut Stage, leader: usize) {
 
 #[test]
 fn a_leader_whose_service_or_disk_hangs_gives_way_after_one_heartbeat_timeout() {
-    for hang in [hang_service as Hang, hang_disk] {
+    for hang in HANGS {
         let (mut stage, leader) = start_serving();
         hang(&mut stage, leader, 2 * TIMEOUT_NS);
         stage.call(1);
@@ -66,7 +57,7 @@ fn a_disk_that_hangs_again_and_again_costs_one_heartbeat_timeout_each_time() {
     let (mut stage, mut leader) = start_serving();
     // One of the three members leads twice.
     for _ in 0..4 {
-        hang_disk(&mut stage, leader, 2 * TIMEOUT_NS);
+        stage.stall_disk(leader, 2 * TIMEOUT_NS);
         stage.call(1);
         stage.run_for(TIMEOUT_NS);
         leader = stage.settle();
@@ -77,7 +68,7 @@ fn a_disk_that_hangs_again_and_again_costs_one_heartbeat_timeout_each_time() {
 
 #[test]
 fn members_that_are_equally_slow_keep_their_leader() {
-    for hang in [hang_service as Hang, hang_disk] {
+    for hang in HANGS {
         let (mut stage, leader) = start_serving();
         let before = stage.state(leader).term;
         for member in ALL {
@@ -94,7 +85,7 @@ fn members_that_are_equally_slow_keep_their_leader() {
 fn a_leader_whose_disk_hangs_stays_if_the_others_are_no_quorum() {
     let (mut stage, leader) = start_serving();
     stage.kill((leader + 1) % 3);
-    hang_disk(&mut stage, leader, FOR_GOOD_NS);
+    stage.stall_disk(leader, FOR_GOOD_NS);
     assert_stays(&mut stage, leader);
 }
 
@@ -102,7 +93,7 @@ fn a_leader_whose_disk_hangs_stays_if_the_others_are_no_quorum() {
 fn a_leader_whose_service_hangs_needs_only_one_successor() {
     let (mut stage, leader) = start_serving();
     stage.kill((leader + 1) % 3);
-    hang_service(&mut stage, leader, FOR_GOOD_NS);
+    stage.stall_service(leader, FOR_GOOD_NS);
     stage.call(2);
     assert_eq!(stage.leader(), Some((leader + 2) % 3));
 }
@@ -114,7 +105,7 @@ fn under_aerons_rules_a_leader_whose_disk_hangs_stays() {
         settings.cluster.context.rules = Rules::Aeron;
     });
     stage.call(1);
-    hang_disk(&mut stage, leader, FOR_GOOD_NS);
+    stage.stall_disk(leader, FOR_GOOD_NS);
     assert_stays(&mut stage, leader);
 }
 
@@ -124,7 +115,7 @@ fn a_follower_whose_service_hangs_succeeds_neither_a_dead_nor_a_stopped_leader()
         for (hung, sound) in [(1, 2), (2, 1)] {
             let (mut stage, leader) = start_serving();
             let before = stage.state(leader).term;
-            hang_service(&mut stage, (leader + hung) % 3, FOR_GOOD_NS);
+            stage.stall_service((leader + hung) % 3, FOR_GOOD_NS);
             stage.call(1);
             stage.run_for(TIMEOUT_NS / 2);
             end(&mut stage, leader);
@@ -141,7 +132,7 @@ fn a_follower_whose_service_hangs_succeeds_neither_a_dead_nor_a_stopped_leader()
 fn a_new_leader_whose_service_does_not_join_gives_way() {
     for (hung, sound) in [(1, 2), (2, 1)] {
         let (mut stage, leader) = start_serving();
-        hang_service(&mut stage, (leader + hung) % 3, FOR_GOOD_NS);
+        stage.stall_service((leader + hung) % 3, FOR_GOOD_NS);
         stage.kill(leader);
         stage.call(1);
         assert_eq!(stage.leader(), Some((leader + sound) % 3));
@@ -151,7 +142,7 @@ fn a_new_leader_whose_service_does_not_join_gives_way() {
 #[test]
 fn a_member_whose_service_hangs_is_not_healthy_until_it_has_caught_up() {
     let (mut stage, leader) = start_serving();
-    hang_service(&mut stage, leader, REPORT_NS + TIMEOUT_NS);
+    stage.stall_service(leader, REPORT_NS + TIMEOUT_NS);
     stage.calls.left.set(1);
     stage.run_for(REPORT_NS);
     assert_eq!(causes(&stage, leader), ["service_not_reading"]);
@@ -166,7 +157,7 @@ fn a_backlog_back_pressures_clients_long_before_the_log_is_full() {
     let unsent = stage.start_streamer();
     unsent.add(1);
     stage.until("it is applied", |stage| stage.count() == 1);
-    (0..3).for_each(|member| hang_service(&mut stage, member, 2 * TIMEOUT_NS));
+    (0..3).for_each(|member| stage.stall_service(member, 2 * TIMEOUT_NS));
     unsent.add(400);
     stage.run_for(TIMEOUT_NS);
     let shown = stage.state(leader);
@@ -202,7 +193,7 @@ fn trickle(stage: &mut Stage, unsent: &Shared, ns: u64) {
 #[test]
 fn a_backlog_back_pressures_clients_during_a_background_snapshot_too() {
     let (mut stage, leader, unsent) = begin_long_snapshot();
-    hang_service(&mut stage, leader, TIMEOUT_NS * 4 / 5);
+    stage.stall_service(leader, TIMEOUT_NS * 4 / 5);
     unsent.add(400);
     stage.run_for(TIMEOUT_NS * 3 / 4);
     let shown = stage.state(leader);

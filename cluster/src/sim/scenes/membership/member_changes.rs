@@ -176,7 +176,9 @@ fn a_learner_that_is_far_away_or_stopped_slows_nobody_and_is_not_promoted() {
         let limit_ns = longest_alone_ns + 2 * MS;
         assert!(longest_ns < limit_ns, "{longest_ns} against {limit_ns}");
     };
-    stage.set_distance(3, 50 * MS);
+    let all = Vec::from_iter(0..MACHINES);
+    stage.set_delay(&[3], &all, 50 * MS);
+    stage.set_delay(&all, &[3], 50 * MS);
     stage.start(3);
     stage.change(&[AddLearner(member(3))]).unwrap();
     stage.settle(&[0, 1, 2], &[3]);

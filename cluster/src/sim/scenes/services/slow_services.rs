@@ -139,8 +139,8 @@ fn beside_a_flood_a_second_client_waits_under_a_second_and_the_service_stays_bus
 #[test]
 fn a_batch_that_begins_while_the_leaders_disk_stalls_is_held_back() {
     let (mut stage, leader) = slow_stage(COST_4_MS, be_patient).started();
-    let (clients, host) = (Clients::start(&mut stage), stage.host(leader));
-    stage.simulation.stall_disk(host, 300 * MS);
+    let clients = Clients::start(&mut stage);
+    stage.stall_disk(leader, 300 * MS);
     clients.unsent.set(BATCH);
     clients.assert_served(&mut stage, 300 * MS);
 }
@@ -275,14 +275,7 @@ fn distant_members_with_a_short_heartbeat_timeout_take_all_messages_for_an_idle_
         // The transport's window must not be the limit.
         cluster.log_channel = "aeron:udp?term-length=4m|rcv-wnd=2m|so-rcvbuf=2m".to_owned();
     });
-    let mut link = configs::world(1).link;
-    (link.loss_ppm, link.delay) = (0, Delay::between(70 * MS, 70 * MS));
-    for (from, to) in ALL.into_iter().flat_map(|from| ALL.map(|to| (from, to))) {
-        let hosts = (stage.host(from), stage.host(to));
-        if from != to {
-            stage.simulation.set_link(hosts.0, hosts.1, link.clone());
-        }
-    }
+    stage.set_delay(&ALL, &ALL, 70 * MS);
     let leader = stage.start_all();
     let clients = Clients::start(&mut stage);
     let mut send_for_a_second = || {

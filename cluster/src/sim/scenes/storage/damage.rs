@@ -6,10 +6,7 @@ use taranis_archive::conductor::inspector::IntegrityCounter::{
 };
 
 use super::{torn_log::checking, *};
-use crate::storage::recording_log::{
-    copy,
-    layout::{self, Kind},
-};
+use crate::storage::recording_log::layout::Kind;
 
 const SEGMENT: i64 = 64 << 10;
 const GARBAGE: FileDamage<'static> = FileDamage::Bytes(b"?");
@@ -480,8 +477,7 @@ fn damage_before_the_snapshot_prevents_no_start_although_a_term_there_is_not_lis
             let term = terms[unlisted].leadership_term_id;
             scene.damage_log(member, base + 1_000, GARBAGE);
             entries.retain(|it| !it.is_valid_term() || it.leadership_term_id != term);
-            scene.write_file(member, &recording_log(), &layout::image(&entries));
-            scene.remove_file(member, &data("cluster").join(copy::FILE_NAME));
+            scene.write_entries(member, &entries);
         }
         scene.stage.start_each(ALL);
         scene.pass_seconds(8);

@@ -19,4 +19,4 @@ mod torn_log;
 mod unfinished_snapshots;
 mod unverified_tail;
 
-use super::{fixtures::stage::recording_log, *};
+use super::{fixtures::machines::recording_log, *};

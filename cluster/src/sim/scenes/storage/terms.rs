@@ -1,7 +1,7 @@
 //! Tests of the terms in a member's `recording.log` (09 §19.4 F, R).
 
 use super::*;
-use crate::storage::recording_log::{copy, layout};
+use crate::storage::recording_log::layout;
 
 #[test]
 fn a_power_cut_loses_no_recording_log_entry_even_if_nothing_else_is_synced() {
@@ -75,8 +75,7 @@ fn terms_that_the_recording_log_does_not_list_are_rebuilt_from_the_log() {
             let snapshot = entries.iter().rfind(|it| it.is_valid_snapshot());
             let listed = [snapshot.map_or(last, |it| it.leadership_term_id), last];
             entries.retain(|it| !it.is_valid_term() || listed.contains(&it.leadership_term_id));
-            stage.write_file(member, &recording_log(), &layout::image(&entries));
-            stage.remove_file(member, &data("cluster").join(copy::FILE_NAME));
+            stage.write_entries(member, &entries);
             first = if purges { listed[0] } else { 0 };
         }
         stage.start_all();

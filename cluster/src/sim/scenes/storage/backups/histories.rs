@@ -118,7 +118,7 @@ fn a_backup_that_has_missed_a_purge_keeps_its_former_copy() {
     back_up_all(&mut stage);
     assert_eq!(restore_all(&mut stage), 80);
     let former = stage.read_file(BACKUP, &former_copies(&stage)[0]).unwrap();
-    write_entries(&mut stage, &layout::entries(&former).unwrap());
+    stage.write_entries(BACKUP, &layout::entries(&former).unwrap());
     assert_eq!(restore_all(&mut stage), 20);
 }
 

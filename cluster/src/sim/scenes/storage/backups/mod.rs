@@ -10,10 +10,7 @@ use super::{
     super::{health::sample, storage::terms::terms},
     *,
 };
-use crate::{
-    admin::local::Condition,
-    storage::recording_log::{copy, layout},
-};
+use crate::{admin::local::Condition, storage::recording_log::layout};
 
 const MEMBERS: usize = 3;
 /// The machine index of the member that is restored from the backup.
@@ -68,12 +65,6 @@ fn restore_all(stage: &mut Stage) -> i64 {
 fn log_recording(stage: &Stage) -> i64 {
     let mut entries = stage.entries(BACKUP).into_iter();
     entries.find(|it| it.is_valid_term()).unwrap().recording_id
-}
-
-/// Replaces the recording log of the stopped backup.
-fn write_entries(stage: &mut Stage, entries: &[layout::Entry]) {
-    stage.write_file(BACKUP, &recording_log(), &layout::image(entries));
-    stage.remove_file(BACKUP, &data("cluster").join(copy::FILE_NAME));
 }
 
 /// A service that counts its timers, each of which schedules the next. It fails if the log has a
@@ -176,8 +167,8 @@ impl World {
         self.cluster.start(at, &settings, Ticking::default());
     }
 
-    fn start_backup(&mut self) {
-        let settings = backup_settings(&configs::members(MEMBERS));
+    fn start_backup(&mut self, members: usize) {
+        let settings = backup_settings(&configs::members(members));
         let add = |builder: &mut _| add_backup(builder, &settings);
         self.cluster.start_unobserved(BACKUP, &settings, add);
     }
@@ -235,7 +226,7 @@ fn a_member_can_be_restored_from_a_backup_that_was_killed_at_any_time() {
         let mut rng = Rng::with_seed(seed);
         let mut most = -1;
         for kill in 0..KILLS {
-            world.start_backup();
+            world.start_backup(MEMBERS);
             let life_ns = rng.u64(0..2 * SECOND_NS);
             let whole = world.kill_backup(life_ns, rng.u64(0..5_000));
             most = most.max(whole);
@@ -250,17 +241,11 @@ fn a_member_can_be_restored_from_a_backup_that_was_killed_at_any_time() {
     }
 }
 
-/// A cluster of one member that purges nothing, with its backup. Machine [`SAVED`] holds an older copy of
-/// that backup.
-struct Restoring {
-    cluster: SimCluster,
-}
-
-extends!(Restoring, cluster: SimCluster);
-
+/// The machine that holds an older copy of the only member's files.
 const SAVED: usize = 1;
 
-impl Restoring {
+/// The steps of a cluster of one member that purges nothing, with its backup.
+impl World {
     /// Starts the member, and runs until it has committed beyond `position`.
     fn lead_beyond(&mut self, position: i64) {
         let settings = configs::node(&configs::members(1), 0, ThreadingMode::OneCore);
@@ -282,9 +267,7 @@ impl Restoring {
     /// Runs the backup until it has passed the member's commit position, and then kills both.
     /// Returns the position that it has reached, or `None` if it does not get there in ten seconds.
     fn back_up(&mut self) -> Option<i64> {
-        let settings = backup_settings(&configs::members(1));
-        let add = |builder: &mut _| add_backup(builder, &settings);
-        self.cluster.start_unobserved(BACKUP, &settings, add);
+        self.start_backup(1);
         let end = self.committed(0);
         let reached = (0..10 * SECOND_NS / LOOK_NS).find_map(|_| {
             self.run_for(LOOK_NS);
@@ -297,7 +280,7 @@ impl Restoring {
 
     /// Returns the id of a machine's log recording, and the timestamps of its timer events by position.
     fn timers(&self, at: usize) -> (i64, BTreeMap<usize, Vec<u8>>) {
-        let entries = layout::entries(&self.read_file(at, &recording_log()).unwrap()).unwrap();
+        let entries = self.entries(at);
         let term = entries.iter().rfind(|it| it.is_valid_term());
         let (id, mut timers) = (term.unwrap().recording_id, BTreeMap::new());
         for base in (0..1 << 20).step_by(64 << 10) {
@@ -318,7 +301,7 @@ impl Restoring {
 /// claims to catch up, and whether its log stays as it was.
 fn back_up_restored_cluster(seed: u64, elections: u64) -> (bool, bool) {
     let cluster = SimCluster::new(configs::world(seed), BACKUP + 1);
-    let mut world = Restoring { cluster };
+    let mut world = World { cluster };
     let host = world.host(SAVED);
     for directory in ["archive", "cluster"].map(data) {
         world.simulation.create_directory(host, &directory).unwrap();

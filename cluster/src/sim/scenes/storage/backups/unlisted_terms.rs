@@ -19,7 +19,7 @@ fn with_unlisted_terms() -> Stage {
     let listed = stage.entries(BACKUP);
     (0..3).for_each(|_| change_leader(&mut stage));
     back_up_all(&mut stage);
-    write_entries(&mut stage, &listed);
+    stage.write_entries(BACKUP, &listed);
     stage
 }
 
@@ -60,7 +60,7 @@ fn members_mend_terms_that_are_wrongly_listed_as_empty() {
                 entry.term_base_log_position = base;
             }
         }
-        write_entries(&mut stage, &entries);
+        stage.write_entries(BACKUP, &entries);
         assert_restores(&mut stage);
     }
 }
