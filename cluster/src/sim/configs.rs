@@ -77,13 +77,9 @@ pub(super) fn production(members: &Members, member: usize) -> NodeSettings {
 
 /// Returns the client's settings for connecting to the cluster.
 pub(super) fn client(members: &Members) -> ClusterContext {
-    let endpoints: Vec<_> = members
-        .iter()
-        .map(|member| format!("{}={}", member.id, member.ingress))
-        .collect();
     ClusterContext {
         ingress_channel: "aeron:udp?term-length=64k".to_owned(),
-        ingress_endpoints: endpoints.join(","),
+        ingress_endpoints: members.ingress_endpoints(),
         egress_channel: format!("aeron:udp?endpoint={}|term-length=64k", endpoint(CLIENT, 0)),
         message_timeout: NEW_LEADER_TIMEOUT,
         new_leader_timeout: Some(NEW_LEADER_TIMEOUT),

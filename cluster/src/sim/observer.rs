@@ -16,7 +16,7 @@ use super::{
     workloads::timer_workload::{TimerWorkloadCounters, TimerWorkloadState},
 };
 use crate::{
-    admin::local::{ELECTED, LEADER, driver_counters},
+    admin::local::{AdminCommand, ELECTED, LEADER, NEUTRAL, driver_counters},
     client::ClusterContext,
     demo::{
         ServiceState,
@@ -25,9 +25,6 @@ use crate::{
     module::transfer_toggle,
 };
 
-/// Values of the cluster control toggle (08 §6.1).
-const NEUTRAL: i64 = 1;
-const SNAPSHOT: i64 = 4;
 /// The number of counters per member whose stores are recorded as simulation events. A run fails if
 /// a member has more counters.
 pub(super) const WATCHED: usize = 2_048;
@@ -192,7 +189,7 @@ impl Observer {
     /// Requests a cluster snapshot through the leader's control toggle, as an operator would.
     /// Returns the leader, or `None` if there is none or its toggle is busy.
     pub(crate) fn request_snapshot(&mut self) -> Option<usize> {
-        self.command(SNAPSHOT)
+        self.command(AdminCommand::Snapshot.toggle())
     }
 
     /// Requests a leadership transfer to member `to`, or to any suitable member if `to` is `None`.

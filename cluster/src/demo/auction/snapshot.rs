@@ -28,10 +28,8 @@ impl Auction {
 
     /// Loads one piece of a snapshot. The first piece is the header.
     pub(super) fn take_piece(&mut self, piece: &[u8], is_head: bool) -> Result<(), ServiceError> {
-        let numbers = piece.chunks_exact(8).map(|word| word.try_into());
-        let numbers: Vec<i64> = numbers
-            .map(|word| word.map(i64::from_le_bytes))
-            .collect::<Result<_, _>>()?;
+        let words = piece.as_chunks().0.iter().copied();
+        let numbers: Vec<i64> = words.map(i64::from_le_bytes).collect();
         if is_head {
             let [winner, best_price, count, digest, position, bid_position] = numbers[..] else {
                 return Err(format!("the header has {} bytes; expected 48", piece.len()).into());
@@ -47,10 +45,8 @@ impl Auction {
                 format!("a piece has {length} bytes; expected {BID_LENGTH} per bid").into(),
             );
         }
-        for bid in numbers.chunks_exact(2) {
-            if let [id, number] = *bid {
-                self.applied.push([id, number]);
-            }
+        for bid in numbers.as_chunks().0 {
+            self.applied.push(*bid);
         }
         Ok(())
     }

@@ -38,25 +38,20 @@ pub(crate) const SNAPSHOTS_KEPT: usize = 2;
 /// Returns three members that use free ports on the loopback interface, without and with the spare.
 pub(crate) fn members() -> Result<(Members, Members), DemoError> {
     let ports = free_ports((NODES + 1) * PORTS).map_err(DemoError::system(PORTS_NAME))?;
-    let mut id = 0;
-    let all: Vec<_> = ports
-        .chunks(PORTS)
-        .map(|chunk| {
-            let endpoint = |at: usize| format!("127.0.0.1:{}", chunk.get(at).copied().unwrap_or(0));
-            let member = Member {
-                id,
-                ingress: endpoint(0),
-                consensus: endpoint(1),
-                log: endpoint(2),
-                catchup: "127.0.0.1:0".to_owned(),
-                archive: endpoint(3),
-                archive_response: None,
-                egress_response: None,
-            };
-            id += 1;
-            member
-        })
-        .collect();
+    let member = |(id, ports): (i32, &[u16; PORTS])| {
+        let [ingress, consensus, log, archive] = ports.map(|port| format!("127.0.0.1:{port}"));
+        Member {
+            id,
+            ingress,
+            consensus,
+            log,
+            catchup: "127.0.0.1:0".to_owned(),
+            archive,
+            archive_response: None,
+            egress_response: None,
+        }
+    };
+    let all: Vec<_> = (0..).zip(ports.as_chunks().0).map(member).collect();
     let list = |members| Members::new(members).expect("ids count up, and endpoints have ports");
     Ok((list(all.iter().take(NODES).cloned().collect()), list(all)))
 }

@@ -90,6 +90,7 @@ use super::{
     },
 };
 use crate::{
+    admin::local::NEUTRAL,
     client::{
         ClientEvent, ClusterClient, ClusterContext, ClusterError, ClusterSession, Connect, Egress,
         Level, QueryOptions,
@@ -118,8 +119,6 @@ const MS: u64 = 1_000_000;
 const SECOND_NS: u64 = 1_000 * MS;
 /// The offset of the template id in a datagram: after the frame's header and the block length.
 const TEMPLATE_AT: usize = 34;
-/// The value of the control toggle when no admin command is in progress.
-const NEUTRAL: i64 = 1;
 
 #[track_caller]
 fn assert_contains(text: &str, parts: &[&str]) {

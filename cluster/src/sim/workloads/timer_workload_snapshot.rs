@@ -52,7 +52,11 @@ impl Ledger {
         let mut timers: Vec<(i64, &Timer)> = self.timers.iter().collect();
         timers.sort_by_key(|(id, _)| *id);
         let of_timers = timers.into_iter().flat_map(|(id, timer)| {
-            let head = [id, timer.deadline.unwrap_or(NEVER), length(&timer.before)];
+            let head = [
+                id,
+                timer.deadline.unwrap_or(NEVER),
+                timer.before.len() as i64,
+            ];
             head.into_iter().chain(timer.before.iter().copied())
         });
         let head = [
@@ -61,7 +65,7 @@ impl Ledger {
             self.done.0,
             self.done.1,
             self.digest,
-            i64::try_from(self.messages.len()).unwrap_or(i64::MAX),
+            self.messages.len() as i64,
         ];
         let numbers = head.into_iter().chain(self.messages.iter().copied());
         let numbers = numbers.chain(of_timers);
@@ -69,10 +73,7 @@ impl Ledger {
     }
 
     fn of_words(words: &[u8]) -> Result<Self, ServiceError> {
-        let mut words = words.chunks_exact(8).map(|word| {
-            let word = word.first_chunk().copied().unwrap_or_default();
-            i64::from_le_bytes(word)
-        });
+        let mut words = words.as_chunks().0.iter().copied().map(i64::from_le_bytes);
         let mut next = || words.next().ok_or("the timer workload state is truncated");
         let mut ledger = Self {
             begun: next()?,
@@ -93,10 +94,6 @@ impl Ledger {
         }
         Ok(ledger)
     }
-}
-
-fn length(list: &[i64]) -> i64 {
-    i64::try_from(list.len()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
