@@ -30,7 +30,6 @@ impl Load<'_> {
                 && load.supervisor.read_counters(leader).is_leader();
             are_there.then_some(leader)
         })?;
-
         report.killed = killed;
         self.kill_leader(killed, report)?;
         let began_ns = Now::read().mono_ns;

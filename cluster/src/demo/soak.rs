@@ -172,7 +172,6 @@ impl Soak {
     fn conclude(mut self, load: &mut Load<'_>) -> Result<SoakReport, DemoError> {
         load.finish_bids()?;
         let (mut verdict, _) = load.verify()?;
-
         let kept = u32::try_from(SNAPSHOTS_KEPT).unwrap_or(u32::MAX);
         let is_purged = self.report.snapshots > 2 * kept;
         for (what, (before, after), more, is_flat) in [

@@ -34,7 +34,6 @@ pub enum SimError {
         /// All errors that agents had reported so far.
         faults: String,
     },
-
     /// An agent, or the run itself, panicked.
     #[error("panicked: {0}")]
     Panicked(String),

@@ -100,19 +100,14 @@ impl<S: ClusteredService> Recorder<S> {
             // This event could overwrite what a new query has read.
             let mut record = self.record(cluster, "queries", "the last event".to_owned());
             record.position = self.state_at.0;
-            record.answers = self
-                .links
-                .questions
-                .ask(&self.service, cluster, self.state_at);
+            let at = self.state_at;
+            record.answers = self.links.questions.ask(&self.service, cluster, at);
             report(&self.links.notes, Note::Record(record));
         }
         self.state_at = (cluster.log_position(), cluster.time());
         let position = cluster.log_position();
-        let is_rejected = self
-            .links
-            .rejections
-            .as_ref()
-            .is_some_and(|it| it.has(position));
+        let rejections = self.links.rejections.as_ref();
+        let is_rejected = rejections.is_some_and(|it| it.has(position));
         let before = is_rejected.then(|| self.state(cluster));
         cluster.start_capture();
         let result = callback(&mut self.service, cluster);

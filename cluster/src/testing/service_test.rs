@@ -125,10 +125,9 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
     ) -> Result<(), Failure> {
         let mut setup = self.setup.clone();
         if let Some(seed) = &self.setup.seed {
-            setup
-                .members
-                .iter_mut()
-                .for_each(|member| seed.adapt(member));
+            for member in &mut setup.members {
+                seed.adapt(member);
+            }
         }
         for seed in chosen_seeds(&self.seeds, system_environment(SEED_VARIABLE))? {
             let build = build_of(Rc::clone(&self.make_service), self.describe);

@@ -22,9 +22,8 @@ impl TestCluster {
         member: usize,
         make_service: impl Fn() -> S + 'static,
     ) -> Result<(), Failure> {
-        let build = self
-            .testbed
-            .add_build(build_of(Rc::new(make_service), None));
+        let build = build_of(Rc::new(make_service), None);
+        let build = self.testbed.add_build(build);
         self.install(member, build)
     }
 
@@ -37,11 +36,8 @@ impl TestCluster {
         &mut self,
         make_service: impl Fn() -> S + 'static,
     ) -> Result<(), Failure> {
-        let (build, leader) = (
-            self.testbed
-                .add_build(build_of(Rc::new(make_service), None)),
-            self.leader()?,
-        );
+        let build = build_of(Rc::new(make_service), None);
+        let (build, leader) = (self.testbed.add_build(build), self.leader()?);
         (1..=MEMBERS).try_for_each(|step| self.install((leader + step) % MEMBERS, build))
     }
 

@@ -22,11 +22,8 @@ fn child_that_runs_a_cluster() {
         ..Constraints::default()
     };
     let run = |seed| {
-        run_plan(
-            &Plan::draw(seed, &constraints),
-            || Box::new(Auction::new()),
-            None,
-        )
+        let plan = Plan::draw(seed, &constraints);
+        run_plan(&plan, || Box::new(Auction::new()), None)
     };
     seal();
     let is_good = SEEDS.into_iter().all(|seed| run(seed).0.is_ok());

@@ -109,11 +109,8 @@ fn finish_roll_out(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     // Before a cluster has an identity, a new disk joins only without a roster, as the leader's warning says.
     let (voters, cluster) = (0..plan.shape.voters, &scenario.nodes.cluster);
     let has_none = |at| !files::has_identity(cluster, at);
-    let is_blank = |at: &usize| {
-        cluster
-            .stored_on(*at)
-            .is_some_and(|it| it.standing == Standing::Blank)
-    };
+    let stored = |at| cluster.stored_on(at);
+    let is_blank = |at: &usize| stored(*at).is_some_and(|it| it.standing == Standing::Blank);
     if plan.has(Feature::LateRoster) && voters.clone().all(has_none) {
         for at in voters.clone().filter(is_blank).collect::<Vec<_>>() {
             scenario.nodes.all[at].is_turned_on = false;
