@@ -66,8 +66,6 @@ impl IdleStrategy {
 
     /// Returns the strategy for an Aeron alias (`noop`, `spin`, `yield`, `sleep-ns`, `sleep-ms`,
     /// `backoff`), with Aeron's default parameters.
-    ///
-    /// The aliases are `noop`, `spin`, `yield`, `sleep-ns`, `sleep-ms` and `backoff`.
     pub fn from_alias(alias: &str) -> Option<Self> {
         match alias {
             "noop" => Some(Self::NoOp),

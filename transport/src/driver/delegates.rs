@@ -214,9 +214,9 @@ pub(crate) struct FlowControlSettings {
 pub(crate) enum Tracked {
     /// Unicast and the `max` strategy, which have no parameters.
     #[default]
-    Nobody,
+    None,
     /// The `min` strategy.
-    Everybody,
+    All,
     /// The `tagged` strategy, with its group tag.
     Tagged(i64),
 }

@@ -53,10 +53,8 @@ struct FrozenLimit {
 impl FlowControl {
     pub(crate) fn new(settings: FlowControlSettings) -> Self {
         let (reserved, min_size) = match settings.tracked {
-            Tracked::Nobody => (0, 0),
-            Tracked::Everybody | Tracked::Tagged(_) => {
-                (RECEIVERS_RESERVED, settings.group_min_size)
-            }
+            Tracked::None => (0, 0),
+            Tracked::All | Tracked::Tagged(_) => (RECEIVERS_RESERVED, settings.group_min_size),
         };
         Self {
             tracked: settings.tracked,
@@ -72,8 +70,8 @@ impl FlowControl {
     /// Returns whether the receiver that has sent a status message belongs to the group.
     fn tracks(&self, message: &StatusMessage) -> bool {
         match self.tracked {
-            Tracked::Nobody => false,
-            Tracked::Everybody => true,
+            Tracked::None => false,
+            Tracked::All => true,
             Tracked::Tagged(tag) => message.group_tag == GroupTag::Present(tag),
         }
     }
@@ -88,7 +86,7 @@ impl FlowControl {
     ) -> i64 {
         let claimed = position + i64::from(message.receiver_window);
         let slowest = match self.tracked {
-            Tracked::Nobody => return limit.max(claimed),
+            Tracked::None => return limit.max(claimed),
             _ if self.tracks(message) => self.note(message, claimed, now_ns),
             _ => self.slowest(now_ns),
         };
@@ -253,7 +251,7 @@ mod tests {
     /// These strategies ignore the driver's group size.
     #[test]
     fn unicast_and_max_follow_the_fastest_receiver_and_never_lower_the_limit() {
-        let mut flow = tracking(Tracked::Nobody, 2);
+        let mut flow = tracking(Tracked::None, 2);
         let [any, ..] = untagged();
         assert_eq!(flow.on_status_message(&any, 500, 0, 0), 1_500);
         assert_eq!(flow.on_status_message(&any, 100, 1_500, 0), 1_500);
@@ -292,7 +290,7 @@ mod tests {
     /// The slowest receiver sets the limit until it has been silent for the timeout (03 §3.5).
     #[test]
     fn the_slowest_receiver_sets_the_limit_until_it_times_out() {
-        let mut flow = tracking(Tracked::Everybody, 0);
+        let mut flow = tracking(Tracked::All, 0);
         let [slow, fast, _] = untagged();
         assert_eq!(flow.on_status_message(&slow, 0, 0, 0), 1_000);
         assert_eq!(flow.on_status_message(&fast, 500, 1_000, 0), 1_000);
@@ -305,7 +303,7 @@ mod tests {
     /// A receiver that joins two windows behind does not hold the group back.
     #[test]
     fn a_late_joiner_far_behind_is_not_admitted() {
-        let mut flow = tracking(Tracked::Everybody, 0);
+        let mut flow = tracking(Tracked::All, 0);
         let [first, far, near] = untagged();
         flow.on_status_message(&first, 10_000, 0, 0);
         assert_eq!(flow.on_status_message(&far, 7_999, 11_000, 0), 11_000);
@@ -316,7 +314,7 @@ mod tests {
 
     #[test]
     fn the_limit_holds_below_the_group_size_and_a_departed_receiver_is_removed_when_idle() {
-        let mut flow = tracking(Tracked::Everybody, 2);
+        let mut flow = tracking(Tracked::All, 2);
         let [first, mut second, _] = untagged();
         assert_eq!(flow.on_status_message(&first, 0, 0, 0), 0);
         assert!(!flow.has_required_receivers());
@@ -332,7 +330,7 @@ mod tests {
     /// the receiver timeout expires (03 §3.5).
     #[test]
     fn the_limit_is_held_while_a_newcomer_joins() {
-        let mut flow = tracking(Tracked::Everybody, 0);
+        let mut flow = tracking(Tracked::All, 0);
         let [old, new, _] = untagged();
         flow.on_status_message(&old, 0, 0, 0);
         flow.on_setup_requested(&new);

@@ -499,7 +499,7 @@ fn a_status_message_from_port_zero_adds_no_dynamic_destination() {
     let sent = endpoint.send_copy(
         &mut Outlet::new(&mut held_io.net, None),
         &[0],
-        super::endpoint::Audience::Everybody,
+        super::endpoint::Audience::All,
         0,
         |_| {},
     );

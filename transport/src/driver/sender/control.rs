@@ -146,7 +146,7 @@ impl Control<'_> {
         if responds && message.asks_for_setup() && from.port() != 0 {
             stream.audience = Audience::Only(from);
         }
-        if stream.audience == Audience::Nobody {
+        if stream.audience == Audience::None {
             return;
         }
         let was_connected = stream.was_connected;

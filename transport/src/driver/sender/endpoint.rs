@@ -35,9 +35,9 @@ pub(super) struct Endpoint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Audience {
     /// All destinations of the endpoint.
-    Everybody,
+    All,
     /// No recipient, for a response publication that no receiver has requested yet.
-    Nobody,
+    None,
     /// One address. Response publications share a socket, but each has its own receiver.
     Only(SocketAddr),
 }
@@ -207,8 +207,8 @@ impl Endpoint {
         mut send: impl FnMut(Option<SocketAddr>) -> Result<bool, Full>,
     ) -> Result<usize, Full> {
         match audience {
-            Audience::Everybody => {}
-            Audience::Nobody => return Ok(0),
+            Audience::All => {}
+            Audience::None => return Ok(0),
             Audience::Only(address) => return send(Some(address)).map(usize::from),
         }
         match &mut self.targets {

@@ -69,7 +69,7 @@ impl NewPublication<'_> {
         endpoint_uri: &str,
         tracked: Tracked,
     ) -> Result<Option<AllocatedCounter>, Refusal> {
-        if tracked == Tracked::Nobody {
+        if tracked == Tracked::None {
             return Ok(None);
         }
         let key = StreamKey {

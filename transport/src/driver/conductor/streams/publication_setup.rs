@@ -128,12 +128,12 @@ fn flow_control(
     let none = GroupOptions::default();
     let (tracked, options) = match channel.uri.flow_control()? {
         None => match settings.multicast_flow_control {
-            GroupFlowControl::Max => (Tracked::Nobody, none),
-            GroupFlowControl::Min => (Tracked::Everybody, none),
+            GroupFlowControl::Max => (Tracked::None, none),
+            GroupFlowControl::Min => (Tracked::All, none),
             GroupFlowControl::Tagged => (tagged(None), none),
         },
-        Some(FlowControl::Max { .. }) => (Tracked::Nobody, none),
-        Some(FlowControl::Min(options)) => (Tracked::Everybody, options),
+        Some(FlowControl::Max { .. }) => (Tracked::None, none),
+        Some(FlowControl::Min(options)) => (Tracked::All, options),
         Some(FlowControl::Tagged { group_tag, options }) => (tagged(group_tag), options),
     };
     Ok(FlowControlSettings {

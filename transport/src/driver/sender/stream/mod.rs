@@ -135,8 +135,8 @@ impl Stream {
             session_id: seed.session_id,
             stream_id: seed.stream_id,
             audience: match settings.role {
-                Role::Responses => Audience::Nobody,
-                Role::Plain | Role::Requests { .. } => Audience::Everybody,
+                Role::Responses => Audience::None,
+                Role::Plain | Role::Requests { .. } => Audience::All,
             },
             binding: seed.receiver,
             mtu: log.constants().mtu,
@@ -238,7 +238,7 @@ impl Stream {
 
     fn wants_setup(&self) -> bool {
         (!self.was_connected || self.is_setup_requested || self.gathers())
-            && self.audience != Audience::Nobody
+            && self.audience != Audience::None
     }
 
     /// Returns whether a new group publication is still in its initial burst of SETUPs. Without the

@@ -66,7 +66,7 @@ impl Stream {
         address: SocketAddr,
         now_ns: i64,
     ) -> bool {
-        if ![Audience::Everybody, Audience::Only(address)].contains(&self.audience) {
+        if ![Audience::All, Audience::Only(address)].contains(&self.audience) {
             return false;
         }
         if self.wants_setup() {
