@@ -60,7 +60,7 @@ fn private_names_use_the_words_of_the_field() {
 }
 
 /// The most items that the libraries may declare as `pub`. Lower it when you remove some.
-const PUBLIC_ITEMS_MAX: usize = 2_844;
+const PUBLIC_ITEMS_MAX: usize = 2_797;
 
 #[test]
 fn the_number_of_public_items_grows_only_on_purpose() {
