@@ -44,7 +44,7 @@ pub(super) fn encryption(subject: &Subject<'_>) -> Finding {
     Finding::refusing(NodeError::contradiction(format!(
         "{setting} is not a loopback address, so without encryption anybody who reaches it could read and \
          change the data; set encryption.key and encryption.trusted (see `taranis keys new --help`), or set \
-         encryption.mode = \"off\" (TARANIS_ENCRYPTION=off) on a network that you trust. While other members \
-         have no keys, also set encryption.mode = \"prefer\" with yours"
+         encryption.mode = \"off\" (TARANIS_ENCRYPTION=off) on a network that you trust. If you set keys while \
+         other members have none, set encryption.mode = \"prefer\""
     )))
 }
