@@ -71,6 +71,15 @@ enum Cause {
     TooLong { length: usize, max: usize },
 }
 
+/// Returns how `owner` takes over a mark file that `previous` may have held.
+pub(crate) const fn activation((owner, previous): (Owner, Predecessors)) -> Activation {
+    Activation {
+        owner,
+        timeout_ms: LIVENESS_MS,
+        previous,
+    }
+}
+
 impl ArchiveMark {
     /// Takes over the directory's mark file, or creates one. The file is not marked as ready until
     /// [`Self::signal_ready`] is called.
@@ -83,16 +92,16 @@ impl ArchiveMark {
         directory: &Path,
         settings: &ArchiveSettings,
         aeron_directory: &Path,
-        (owner, previous): (Owner, Predecessors),
+        activation: Activation,
     ) -> Result<Self, ArchiveMarkError> {
         let home = settings.mark_file_dir.as_deref().unwrap_or(directory);
         let path = home.join(FILE_NAME);
-        check_not_running(disk, names, directory, (owner, previous))?;
-        let activation = Activation {
-            owner,
-            timeout_ms: LIVENESS_MS,
-            previous,
-        };
+        check_not_running(
+            disk,
+            names,
+            directory,
+            (activation.owner, activation.previous),
+        )?;
         let mut activate = || {
             disk.create_directory(home)?;
             // The setting is validated to be at most 1 GiB, so the cast cannot truncate.

@@ -230,6 +230,7 @@ impl ArchiveSetup {
         // Check the catalog's format before opening the mark file. Both reject an old format, but
         // only the catalog's error says how to convert it.
         catalog::setup::must_not_be_old(disk, directory)?;
+        let activation = mark::activation(owners);
         let marked_ms = mark::last_start_ms(disk, names.as_ref(), directory);
         let mark = ArchiveMark::activate(
             disk,
@@ -237,7 +238,7 @@ impl ArchiveSetup {
             directory,
             &settings,
             &client.aeron_dir,
-            owners,
+            activation,
         )?;
         let scrub_progress = ScrubProgress::load(disk, directory);
         let recovered = LastRun::take_over(disk, directory, marked_ms, owners.0.start_ms)
