@@ -17,7 +17,7 @@ use super::{
     pending::Pending,
 };
 use crate::log::{
-    Action, Block, Fragment, Frames, ImageAssembler, Latch, LogBuffer, Origin, PayloadCopy, Reader,
+    Action, Block, Fragment, FrameCopy, Frames, ImageAssembler, Latch, LogBuffer, Origin, Reader,
     Shape, Status, Tails,
 };
 
@@ -53,7 +53,8 @@ impl fmt::Debug for ImageHandlers {
 /// ([`Image::commit`]), so that several blocks can be in flight. Do not mix these styles on one image.
 ///
 /// If the driver has stopped waiting for the image, the next read closes it, even before the client's
-/// conductor has heard of that. A poll in progress delivers nothing that has been overwritten before its turn.
+/// conductor has heard of that. A poll in progress delivers nothing that has been overwritten. It may still
+/// deliver the up to 2 KiB of messages that it has already copied.
 ///
 /// # Reading in place
 /// Bytes in the log buffer change under their handler if the driver stops waiting for the image meanwhile.
@@ -62,7 +63,7 @@ impl fmt::Debug for ImageHandlers {
 #[derive(Debug)]
 pub struct Image {
     reader: Reader,
-    copy: Box<PayloadCopy>,
+    copy: Box<FrameCopy>,
     assembler: ImageAssembler,
     info: ImageInfo,
     /// The publisher's tail counters, if the image reads the publisher's own log buffer (IPC and
@@ -74,7 +75,7 @@ impl Image {
     pub(super) fn new(reader: Reader, info: ImageInfo, tails: Option<Tails>) -> Self {
         Self {
             reader,
-            copy: Box::new(PayloadCopy::for_mtu(info.mtu_length())),
+            copy: Box::new(FrameCopy::for_mtu(info.mtu_length())),
             assembler: ImageAssembler::default(),
             info,
             tails,
@@ -140,9 +141,9 @@ impl Image {
     pub fn controlled_poll(
         &mut self,
         fragment_limit: usize,
-        mut handler: impl FnMut(Fragment<'_>) -> Action,
+        handler: impl FnMut(Fragment<'_>) -> Action,
     ) -> usize {
-        self.bounded_controlled_poll(i64::MAX, fragment_limit, &mut handler)
+        self.bounded_controlled_poll(i64::MAX, fragment_limit, handler)
     }
 
     /// Like [`Image::controlled_poll`], but reads only fragments that start before

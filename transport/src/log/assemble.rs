@@ -75,6 +75,8 @@ impl ImageAssembler {
         *self = Self::default();
     }
 
+    /// A call would make every poll store each header, also those of whole messages.
+    #[inline]
     fn on_part(
         &mut self,
         fragment: Fragment<'_>,

@@ -1,4 +1,4 @@
-//! Bulk operations on a term: copying received data in, copying a payload out, and zeroing consumed
+//! Bulk operations on a term: copying received data in, copying frames out, and zeroing consumed
 //! data. See `term` for the access rules.
 //!
 //! Copying in and zeroing overwrite frame words (the 32 bits at every multiple of 32 bytes, where a frame
@@ -19,7 +19,7 @@ use std::{
 use taranis_runtime::mem::bulk;
 
 use super::{
-    frame::{FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, frame_length, reserved_value},
+    frame::{FRAME_ALIGNMENT, HeaderWords, frame_length, reserved_value},
     term::{Term, Terms},
 };
 use crate::log::Places as _;
@@ -199,49 +199,42 @@ impl<'a> Term<'a> {
     }
 }
 
-/// The unit of a copy. It gives the payload the alignment that it has in a term.
+/// The unit of a copy. It gives a payload the alignment that it has in a term.
 #[derive(Clone, Copy)]
 #[repr(C, align(32))]
 struct Stripe([u8; STRIPE]);
 
-/// A reader's private copy of one payload, which no other thread or process can change.
-pub(crate) struct PayloadCopy(Vec<Stripe>);
+/// A reader's private copy of consecutive frames, which no other thread or process can change.
+pub(crate) struct FrameCopy(Vec<Stripe>);
 
-impl PayloadCopy {
+impl FrameCopy {
+    /// The most bytes that are copied at once, unless a single frame is longer.
+    pub(super) const BATCH: i32 = 2048;
+
     /// Creates a buffer that need not grow for frames of up to `mtu` bytes.
     pub(crate) fn for_mtu(mtu: i32) -> Self {
         let mut copy = Self(Vec::new());
-        copy.grow(usize::try_from(mtu).unwrap_or(0) / STRIPE);
+        copy.grow(mtu.max(Self::BATCH) as usize / STRIPE);
         copy
     }
 
-    /// Copies the payload of the frame at `offset`. The result is garbage if the frame is overwritten
+    /// Copies the frames from `offset` to `end`. The result is garbage if they are overwritten
     /// meanwhile, which the caller must rule out afterwards.
     ///
     /// # Safety
-    /// `frame_length` must be the clamped length that [`Term::committed`] returned for that frame.
+    /// The range must be one of whole frames that [`Term::committed`] has found.
     #[inline]
-    pub(super) unsafe fn take(&mut self, term: Term<'_>, offset: i32, frame_length: i32) -> &[u8] {
-        let length = (frame_length - HEADER_LENGTH) as usize;
-        let stripes = length.div_ceil(STRIPE);
-        if stripes > self.0.len() {
-            self.grow(stripes);
+    pub(super) unsafe fn take(&mut self, term: Term<'_>, offset: i32, end: i32) -> &mut [u8] {
+        let length = (end - offset) as usize;
+        if length > self.0.len() * STRIPE {
+            self.grow(length / STRIPE);
         }
         let into = self.0.as_mut_ptr().cast::<u8>();
-        // SAFETY: the caller guarantees that the frame lies within the term, and so does its alignment
-        // padding. The buffer has as many stripes, all of them initialised.
+        // SAFETY: the caller guarantees that the frames lie within the term, and that their length is
+        // a multiple of a stripe. The buffer has as many stripes, all of them initialised.
         unsafe {
-            let from = term.frame(offset).add(HEADER_LENGTH as usize);
-            if (1..=2).contains(&stripes) {
-                // A call of `memcpy` would cost more than the copy.
-                for at in [0, stripes - 1] {
-                    let stripe = from.cast::<[u8; STRIPE]>().add(at).read();
-                    into.cast::<[u8; STRIPE]>().add(at).write(stripe);
-                }
-            } else {
-                ptr::copy_nonoverlapping(from, into, length);
-            }
-            slice::from_raw_parts(into, length)
+            ptr::copy_nonoverlapping(term.frame(offset), into, length);
+            slice::from_raw_parts_mut(into, length)
         }
     }
 
@@ -251,8 +244,8 @@ impl PayloadCopy {
     }
 }
 
-impl fmt::Debug for PayloadCopy {
+impl fmt::Debug for FrameCopy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "PayloadCopy({} bytes)", self.0.len() * STRIPE)
+        write!(f, "FrameCopy({} bytes)", self.0.len() * STRIPE)
     }
 }

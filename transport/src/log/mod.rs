@@ -120,7 +120,7 @@ pub use append::tail::Tails;
 pub use assemble::{Assembler, ImageAssembler};
 pub use block::{Block, span_of};
 pub use buffer::LogBuffer;
-pub(crate) use bulk::PayloadCopy;
+pub(crate) use bulk::FrameCopy;
 pub use claim::{Claim, Refused};
 pub use clean::Cleaner;
 pub use frame::{Fragment, Header, PendingFrame};

@@ -15,7 +15,7 @@ use taranis_runtime::{mem::Word64, wakers::RemoteWaker};
 
 use super::{
     block::Block,
-    bulk::PayloadCopy,
+    bulk::FrameCopy,
     frame::{self, FRAME_ALIGNMENT, Fragment, Header, HeaderWords, TYPE_PAD, aligned, halves},
     latch::Latch,
     position::SubscriberPosition,
@@ -161,37 +161,38 @@ impl Reader {
         limit: usize,
         mut handler: impl FnMut(Fragment<'_>) -> Action,
     ) -> usize {
-        Progress::new(self, limit_position).poll(limit, |fragment, _| handler(fragment))
+        let mut progress = Progress::new(self, limit_position);
+        while progress.count < limit
+            && let Some(fragment) = progress.frames.next()
+            && progress.deliver(fragment, &mut handler)
+        {}
+        progress.count
     }
 
-    /// Like [`Reader::bounded_controlled_poll`], but lends the handler a copy of each payload. The poll
-    /// ends before a frame that may have been overwritten while it was copied.
+    /// Like [`Reader::bounded_controlled_poll`], but lends the handler copies, which it makes in batches. The
+    /// poll ends before a batch that may have been overwritten while it was copied.
     #[inline]
     pub(crate) fn poll_copies(
         &mut self,
-        copy: &mut PayloadCopy,
+        copy: &mut FrameCopy,
         limit_position: i64,
         limit: usize,
         mut handler: impl FnMut(Fragment<'_>) -> Action,
     ) -> usize {
-        let reported = self.reported.as_ref();
-        Progress::new(self, limit_position).poll(limit, |Fragment { header, .. }, term| {
-            let offset = header.term_offset;
-            // SAFETY: the header has the length that `committed` has returned for this frame.
-            let payload = unsafe { copy.take(term, offset, header.frame_length) };
-            // The loads below must follow those of the copy.
-            fence(Ordering::Acquire);
-            // The driver frees the counter before it cleans. An untethered reader keeps its counter, and
-            // only the frame's header shows that it has been overtaken.
-            let is_intact = reported.is_none_or(|it| it.is_awaited(header.position))
-                && term.frame_word(offset) > 0
-                && term.term_id(offset) == header.term_id;
-            if is_intact {
-                handler(Fragment { header, payload })
-            } else {
-                Action::Abort
+        let mut progress = Progress::new(self, limit_position);
+        // The first fragment is copied alone, so that it does not wait for the cache lines of others.
+        let mut wanted = limit.min(1);
+        while wanted > 0
+            && let Some(mut copied) = progress.copy_frames(copy, wanted)
+        {
+            while let Some(fragment) = progress.frames.next_of(&mut copied) {
+                if !progress.deliver(fragment, &mut handler) || progress.count == limit {
+                    return progress.count;
+                }
             }
-        })
+            wanted = limit - progress.count;
+        }
+        progress.count
     }
 
     /// Passes one block of complete frames, at most `limit` bytes long, to the handler (see
@@ -245,9 +246,15 @@ impl Reader {
     #[inline]
     pub fn commit(&mut self, position: i64) {
         let last = position.saturating_sub(i64::from(FRAME_ALIGNMENT));
-        if self.holds(last) && self.is_committed(position) && !self.closed.is_closed() {
+        if self.holds(last) && self.is_committed(position) {
             self.advance(self.position(), position);
         }
+    }
+
+    /// Returns the block at a position after the reader's. This keeps the scan out of a poll's code.
+    #[inline(never)]
+    fn scan_beyond(&self, position: i64, limit: usize) -> Option<Block<'_>> {
+        Block::scan(&self.terms, &self.closed, self.position(), position, limit)
     }
 
     /// Returns the position from which to read. If the driver no longer waits for this reader, the data
@@ -261,8 +268,13 @@ impl Reader {
         position
     }
 
-    #[inline]
+    /// Stores the position, unless the reader is closed. Inlined, it would make the drop of [`Progress`] too
+    /// long to inline, so that a poll could not keep its state in registers.
+    #[inline(never)]
     fn advance(&self, from: i64, to: i64) {
+        if self.closed.is_closed() {
+            return;
+        }
         // SYNC position-consumed: pairs with the driver's Acquire load of this counter before it zeroes
         // consumed space.
         self.counter.store_release(to);
@@ -343,6 +355,8 @@ struct Progress<'a> {
     reader: &'a Reader,
     begin: i64,
     frames: Frames<'a>,
+    /// The number of fragments that [`Self::deliver`] has consumed.
+    count: usize,
 }
 
 impl<'a> Progress<'a> {
@@ -353,35 +367,60 @@ impl<'a> Progress<'a> {
             reader,
             begin,
             frames: Frames::new(&reader.terms, &reader.closed, begin, limit_position),
+            count: 0,
         }
     }
 
-    /// Passes at most `limit` fragments to the handler, each with its term, and returns their number.
+    /// Passes the fragment that `frames` has just returned to the handler. Returns whether the poll goes on.
     #[inline]
-    fn poll(
-        mut self,
-        limit: usize,
-        mut handler: impl FnMut(Fragment<'_>, Term<'_>) -> Action,
-    ) -> usize {
-        let mut count = 0;
-        while count < limit {
-            let Some(fragment) = self.frames.next() else {
-                break;
-            };
-            let begin = fragment.header.term_offset;
-            count += 1;
-            match handler(fragment, self.frames.term) {
-                Action::Continue => {}
-                Action::Commit => self.store(),
-                Action::Break => break,
-                Action::Abort => {
-                    self.frames.offset = begin;
-                    count -= 1;
-                    break;
-                }
+    fn deliver(
+        &mut self,
+        fragment: Fragment<'_>,
+        handler: &mut impl FnMut(Fragment<'_>) -> Action,
+    ) -> bool {
+        let begin = fragment.header.term_offset;
+        self.count += 1;
+        match handler(fragment) {
+            Action::Continue => {}
+            Action::Commit => self.store(),
+            Action::Break => return false,
+            Action::Abort => {
+                self.frames.offset = begin;
+                self.count -= 1;
+                return false;
             }
         }
-        count
+        true
+    }
+
+    /// Copies the next data frames, about `wanted` of them, and consumes only the padding before them.
+    /// Returns `None` if there are none, or if they may have been overwritten meanwhile.
+    #[inline]
+    fn copy_frames<'c>(&mut self, copy: &'c mut FrameCopy, wanted: usize) -> Option<&'c [u8]> {
+        let (reader, frames) = (self.reader, &mut self.frames);
+        let first = frames.next()?.header;
+        let (term, offset, mut end) = (frames.term, first.term_offset, frames.offset);
+        frames.offset = offset;
+        let room = (FrameCopy::BATCH.min(frames.end - offset) - (end - offset)).max(0) as usize;
+        let more = room.min((wanted - 1).saturating_mul((end - offset) as usize));
+        if more > 0
+            && let Some(block) = reader.scan_beyond(first.position, more)
+            && !block.is_padding()
+        {
+            end += block.len() as i32;
+        }
+        // SAFETY: `next` and the scan have found these frames committed.
+        let copied = unsafe { copy.take(term, offset, end) };
+        // This length is clamped, so every copy yields a fragment.
+        *copied.first_chunk_mut()? = first.frame_length.to_le_bytes();
+        // The loads below must follow those of the copy.
+        fence(Ordering::Acquire);
+        // The driver frees the counter before it cleans. An untethered reader keeps its counter, and
+        // only the first header shows that it has been overtaken.
+        let is_intact = (reader.reported.as_ref()).is_none_or(|it| it.is_awaited(first.position))
+            && term.frame_word(offset) > 0
+            && term.term_id(offset) == first.term_id;
+        is_intact.then_some(copied)
     }
 
     /// Stores the position if it has advanced. The handler's slices are no longer alive at this
@@ -389,7 +428,7 @@ impl<'a> Progress<'a> {
     #[inline]
     fn store(&mut self) {
         let position = self.frames.position();
-        if position > self.begin && !self.frames.closed.is_closed() {
+        if position > self.begin {
             self.reader.advance(self.begin, position);
             self.begin = position;
         }
@@ -452,36 +491,34 @@ impl<'a> Frames<'a> {
         term.committed(offset)
     }
 
-    /// Returns the frame at `offset` of the current term as a fragment.
-    ///
-    /// # Safety
-    /// `frame_length` must be the value that [`Self::committed`] returned for that frame.
+    /// Takes the next fragment from `copied`, a copy of the data frames from the current offset on. It
+    /// ends before a frame with an invalid length.
     #[inline]
-    unsafe fn fragment(
-        &self,
-        term: Term<'a>,
-        offset: i32,
-        frame_length: i32,
-        words: HeaderWords,
-    ) -> Fragment<'a> {
-        let (_, session_id) = halves(words.offset_session);
-        let (stream_id, _) = halves(words.stream_term);
-        let end = offset + aligned(frame_length);
-        Fragment {
-            header: Header {
-                frame_length,
-                flags: frame::flags_of(words.kind),
-                frame_type: frame::type_of(words.kind),
-                term_offset: offset,
-                session_id,
-                stream_id,
-                term_id: self.term_id,
-                reserved_value: term.reserved(offset),
-                position: self.term_begin.wrapping_add(i64::from(end)),
-            },
-            // SAFETY: the caller saw the frame as committed with this length, and `'a` borrows the
-            // reader, so its position cannot move past the frame yet.
-            payload: unsafe { term.payload(offset, frame_length) },
+    fn next_of<'c>(&mut self, copied: &mut &'c [u8]) -> Option<Fragment<'c>> {
+        let header = copied.first_chunk().filter(|_| !self.closed.is_closed())?;
+        let frame_length = frame::frame_length(header);
+        let payload = copied.get(header.len()..frame_length as usize)?;
+        *copied = copied.get(aligned(frame_length) as usize..)?;
+        let (words, reserved_value) = (HeaderWords::of(header), frame::reserved_value(header));
+        let header = self.pass(frame_length, words, reserved_value);
+        Some(Fragment { header, payload })
+    }
+
+    /// Moves past the frame at the current offset, and returns its header.
+    #[inline]
+    fn pass(&mut self, frame_length: i32, words: HeaderWords, reserved_value: i64) -> Header {
+        let term_offset = self.offset;
+        self.offset += aligned(frame_length);
+        Header {
+            frame_length,
+            flags: frame::flags_of(words.kind),
+            frame_type: frame::type_of(words.kind),
+            term_offset,
+            session_id: halves(words.offset_session).1,
+            stream_id: halves(words.stream_term).0,
+            term_id: self.term_id,
+            reserved_value,
+            position: Self::position(self),
         }
     }
 }
@@ -502,11 +539,12 @@ impl<'a> Iterator for Frames<'a> {
                 }
                 return None;
             }
-            self.offset = offset + aligned(frame_length);
-            if frame::type_of(words.kind) != TYPE_PAD {
-                // SAFETY: `committed` has just returned this length for the frame at `offset`, and
-                // the frame cannot change until the reader passes it.
-                return Some(unsafe { self.fragment(term, offset, frame_length, words) });
+            let header = self.pass(frame_length, words, term.reserved(offset));
+            if header.frame_type != TYPE_PAD {
+                // SAFETY: `committed` has just returned this length for the frame at `offset`, and `'a`
+                // borrows the reader, so its position cannot move past the frame yet.
+                let payload = unsafe { term.payload(offset, frame_length) };
+                return Some(Fragment { header, payload });
             }
         }
     }

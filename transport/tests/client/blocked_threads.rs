@@ -18,16 +18,16 @@ use crate::scripted_driver::ScriptedDriver;
 const CHANNEL: &str = "aeron:ipc";
 const FRAME: i64 = 64;
 
-struct Stream {
-    driver: ScriptedDriver,
+pub(crate) struct Stream {
+    pub(crate) driver: ScriptedDriver,
     aeron: Aeron,
     conductor: ClientConductor,
-    publication: ExclusivePublication,
-    subscription: Subscription,
+    pub(crate) publication: ExclusivePublication,
+    pub(crate) subscription: Subscription,
 }
 
 impl Stream {
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let mut driver = ScriptedDriver::start();
         let (aeron, mut conductor) = driver.connect(Handlers::default());
         let adding = aeron.async_add_subscription(CHANNEL, 7, ImageHandlers::default());

@@ -10,6 +10,7 @@
 mod agents_on_one_thread;
 mod blocked_threads;
 mod content;
+mod copies;
 mod death_of_a_java_driver;
 mod ends_of_a_client;
 mod harness;
