@@ -102,9 +102,8 @@ impl ModuleFiles {
         let state = (files.node_state()).filter(|_| format == Some(Format::Roster));
         let stored = state.map(|(proposed, _)| proposed.candidate_term());
         let found = former_roster::recall(disk, directory, found, Votes { stored, copied })?;
-        let has_log = files.log.term_history().last().is_some();
         let drawn = Incarnation::drawn(random(disk));
-        let stored = Stored::at_start(found, format, has_log, drawn);
+        let stored = Stored::at_start(found, format, files.has_log(), drawn);
         files.check_identity(&stored, settings, directory)?;
         // The old incarnation must be gone before a new `node-state.dat` can vouch for it.
         files.roster = Some(RosterFile::open(disk, directory, &stored)?);
@@ -126,7 +125,7 @@ impl ModuleFiles {
     ) -> Result<(), ModuleError> {
         let is_static =
             (self.membership.as_ref()).is_none_or(|it| it.0.standing == Standing::Static);
-        let has_data = self.log.recording_id().is_some() || self.missing.kept_log().is_some();
+        let has_data = self.log.recording_id().is_some() || self.has_log();
         let listed = member_ids::text_of(members);
         if is_static
             && has_data
@@ -146,6 +145,12 @@ impl ModuleFiles {
         )?)
     }
 
+    /// Returns whether the member has a term history. One that is kept for a missing archive counts,
+    /// because this start may find the archive again.
+    fn has_log(&self) -> bool {
+        self.log.term_history().last().is_some() || self.missing.kept_log().is_some()
+    }
+
     /// Checks that the roster, the log and the settings belong to one cluster.
     fn check_identity(
         &self,
@@ -162,7 +167,7 @@ impl ModuleFiles {
             ("membership.identity", settings.identity),
         ];
         let mut known = named.into_iter().filter_map(|(name, it)| Some((name, it?)));
-        let has_data = self.log.term_history().last().is_some() || self.log.is_seeded();
+        let has_data = self.has_log() || self.log.is_seeded();
         let fault = match known.next() {
             Some((name, ours)) => known.find(|(_, it)| *it != ours).map(|(other, theirs)| {
                 format!("{name} names cluster {ours}, but {other} names cluster {theirs}")

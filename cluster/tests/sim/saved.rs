@@ -84,6 +84,7 @@ plans! {
     power_cut_during_a_truncation,
     queries_follow_a_name,
     redirects_are_paced,
+    roster_mode_begins_as_an_archive_returns,
     roster_then_restart,
     service_starts_beside_a_dead_node,
     session_id_repeats_after_a_total_loss,
