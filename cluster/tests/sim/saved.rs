@@ -53,6 +53,7 @@ plans! {
     held_back_canvass_deposes_no_leader,
     hung_disk_with_full_windows,
     hung_service_leads,
+    identity_files_are_removed,
     impaired_members_count_as_harmed,
     install_drops_output,
     install_finds_a_late_orphan,

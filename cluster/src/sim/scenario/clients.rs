@@ -9,7 +9,7 @@ use std::{
 
 use taranis_runtime::{config::Nanos, cycle::Rng};
 
-use super::{nodes::Nodes, settings};
+use super::{mistakes::renews_identity, nodes::Nodes, settings};
 use crate::{
     client::{ClusterContext, Cursor},
     demo::{Sizes, bids::Bids, workload::Workload},
@@ -78,7 +78,7 @@ impl<'p> Clients<'p> {
         let context = ClusterContext {
             message_timeout: TIMEOUT,
             new_leader_timeout: Some(TIMEOUT),
-            accepts_other_cluster: plan.has_fault(&[Kind::Restore]),
+            accepts_other_cluster: plan.has_fault(&[Kind::Restore]) || renews_identity(plan),
             ..configs::client(&settings::members(plan, plan.shape.voters))
         };
         let mut settings = configs::driver();
@@ -212,7 +212,7 @@ impl<'p> Clients<'p> {
         self.leader_lost_ns.get_or_insert(now_ns);
     }
 
-    /// Returns whether the bidder and the exactly-once client have reached their cluster, and know it.
+    /// Returns whether the bidder and the exactly-once client have reached their cluster, and accept no other.
     pub(super) fn are_affiliated(&mut self) -> bool {
         self.is_affiliated && (self.tally.as_mut()).is_none_or(|it| it.progress().answered > 0)
     }
@@ -233,7 +233,7 @@ impl<'p> Clients<'p> {
                 ClientEvent::Leader => {
                     self.has_new_leader = self.leader_lost_ns.map(|_| self.answered)
                 }
-                ClientEvent::Affiliated => self.is_affiliated = true,
+                ClientEvent::Affiliated => self.is_affiliated = !renews_identity(self.plan),
                 ClientEvent::Answered(count) => self.answered = count,
                 ClientEvent::Answer { bid, leader } => observer.rules.on_answer(bid, leader),
                 ClientEvent::Violation(violation) => observer.rules.on_violation(violation),

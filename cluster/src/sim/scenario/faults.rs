@@ -135,9 +135,17 @@ pub(super) fn advance(scenario: &mut Scenario<'_>) {
     check_activation(scenario);
 }
 
+/// Returns a fault's own generator, and how many places after its node its peer is.
+pub(super) fn first_draw(fault: &Fault, voters: usize) -> (Rng, usize) {
+    let mut rng = Rng::with_seed(fault.detail.into());
+    let places = rng.usize(1..voters.max(2));
+    (rng, places)
+}
+
 fn inject(scenario: &mut Scenario<'_>, fault: Fault) {
     let (plan, now_ns, kind) = (scenario.plan, scenario.now_ns(), fault.kind);
-    let (voters, mut rng) = (plan.shape.voters, Rng::with_seed(fault.detail.into()));
+    let voters = plan.shape.voters;
+    let (rng, to_peer) = first_draw(&fault, voters);
     let node = match fault.target {
         Target::FromLeader(places) => (scenario.nodes.latest_leader + places) % voters,
         Target::Node(node) => node,
@@ -145,7 +153,7 @@ fn inject(scenario: &mut Scenario<'_>, fault: Fault) {
     let mut active = Active {
         fault,
         node,
-        peer: (node + rng.usize(1..voters.max(2))) % voters,
+        peer: (node + to_peer) % voters,
         began_ns: now_ns,
         rng,
         state: State::None,

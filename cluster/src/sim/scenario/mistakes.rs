@@ -6,12 +6,12 @@ use taranis_runtime::{cycle::Rng, sim::SimAction};
 use taranis_transport::counters::type_id;
 
 use super::{
-    Scenario,
+    Scenario, faults,
     files::{self, Copies},
     nodes::Nodes,
 };
 use crate::{
-    sim::plan::{Fault, Kind},
+    sim::plan::{Fault, Feature, Kind, Plan, Target},
     storage::recording_log::layout,
 };
 
@@ -43,13 +43,13 @@ struct Victim {
 }
 
 impl Part {
-    fn draw(nodes: &Nodes<'_>, node: usize, rng: &mut Rng) -> Option<Self> {
+    fn draw(paths: impl FnOnce() -> Vec<PathBuf>, rng: &mut Rng) -> Option<Self> {
         Some(match rng.u8(..10) {
             0 | 1 => Self::Both,
             2 | 3 => Self::Directory("archive"),
             4 => Self::Directory("cluster"),
             5 => Self::Extension(rng.choice(["rec", "sum", "txt"])?),
-            _ => Self::File(rng.choice(files::paths(&nodes.cluster, node))?),
+            _ => Self::File(rng.choice(paths())?),
         })
     }
 
@@ -90,6 +90,25 @@ impl Part {
     }
 }
 
+/// Draws the number of voters whose files are missing.
+fn draw_victims(plan: &Plan, rng: &mut Rng) -> Option<usize> {
+    rng.choice([1, plan.majority(), plan.shape.voters, plan.shape.voters])
+}
+
+/// Returns whether a fault removes every identity file of members that may be static. That is how an
+/// operator gives them a new identity, which the clients must then accept.
+pub(super) fn renews_identity(plan: &Plan) -> bool {
+    let removes_all = |fault: &Fault| {
+        let (mut rng, _) = faults::first_draw(fault, plan.shape.voters);
+        fault.kind == Kind::MissingFiles
+            && fault.target != Target::Node(plan.backup())
+            && draw_victims(plan, &mut rng) == Some(plan.shape.voters)
+            && matches!(Part::draw(Vec::new, &mut rng), Some(Part::Extension("txt")))
+            && !rng.bool()
+    };
+    !plan.has(Feature::Roster) && plan.faults.iter().any(removes_all)
+}
+
 impl Mistake {
     /// Returns `None` unless all voters have their data, and a record of their cluster.
     pub(super) fn begin(
@@ -106,10 +125,11 @@ impl Mistake {
             && scenario.budget.restorable().is_some();
         let count = match kind {
             _ if is_backup => 1,
-            Kind::MissingFiles => rng.choice([1, plan.majority(), voters, voters])?,
+            Kind::MissingFiles => draw_victims(plan, rng)?,
             _ => (voters > 2).then_some(1)?,
         };
-        let part = Part::draw(nodes, node, rng).filter(|_| is_ready && node != plan.learner())?;
+        let part = Part::draw(|| files::paths(&nodes.cluster, node), rng)
+            .filter(|_| is_ready && node != plan.learner())?;
         let is_emptied = !part.is_directory() && rng.bool();
         tracing::warn!("{kind} hits {part:?} of {count} nodes, emptied: {is_emptied}");
         let victim = |index| {
@@ -182,6 +202,10 @@ impl Mistake {
     pub(super) fn correct(self, scenario: &mut Scenario<'_>, kind: Kind) {
         let (part, nodes, plan) = (self.part, &mut scenario.nodes, scenario.plan);
         let hits_all = self.victims.len() == plan.shape.voters;
+        let is_renewed = renews_identity(plan)
+            && matches!(part, Part::Extension("txt"))
+            && hits_all
+            && self.victims.iter().all(|it| it.has_gone_on);
         for Victim {
             node,
             saved,
@@ -211,6 +235,10 @@ impl Mistake {
             if part.has(&files::path_of("cluster", layout::FILE_NAME)) {
                 (nodes.all[node].damaged_files).push(layout::FILE_NAME.to_owned());
             }
+        }
+        if is_renewed && plan.has(Feature::Backup) {
+            // A backup refuses a cluster with another identity.
+            scenario.wipe(plan.backup());
         }
         scenario.backup.is_suspended = false;
     }
