@@ -233,7 +233,13 @@ impl FrameCopy {
         // SAFETY: the caller guarantees that the frames lie within the term, and that their length is
         // a multiple of a stripe. The buffer has as many stripes, all of them initialised.
         unsafe {
-            ptr::copy_nonoverlapping(term.frame(offset), into, length);
+            let from = term.frame(offset);
+            // For a short message, a call of `memcpy` would cost more than the copy.
+            match length / STRIPE {
+                2 => *into.cast::<[u8; 2 * STRIPE]>() = *from.cast(),
+                3 => *into.cast::<[u8; 3 * STRIPE]>() = *from.cast(),
+                _ => ptr::copy_nonoverlapping(from, into, length),
+            }
             slice::from_raw_parts_mut(into, length)
         }
     }

@@ -180,17 +180,14 @@ impl Reader {
         mut handler: impl FnMut(Fragment<'_>) -> Action,
     ) -> usize {
         let mut progress = Progress::new(self, limit_position);
-        // The first fragment is copied alone, so that it does not wait for the cache lines of others.
-        let mut wanted = limit.min(1);
-        while wanted > 0
-            && let Some(mut copied) = progress.copy_frames(copy, wanted)
+        while progress.count < limit
+            && let Some(mut copied) = progress.copy_frames(copy, limit)
         {
             while let Some(fragment) = progress.frames.next_of(&mut copied) {
                 if !progress.deliver(fragment, &mut handler) || progress.count == limit {
                     return progress.count;
                 }
             }
-            wanted = limit - progress.count;
         }
         progress.count
     }
@@ -251,10 +248,12 @@ impl Reader {
         }
     }
 
-    /// Returns the block at a position after the reader's. This keeps the scan out of a poll's code.
+    /// Returns the length of the data frames at a position after the reader's, up to `limit` bytes. The
+    /// call keeps the scan out of a poll's code.
     #[inline(never)]
-    fn scan_beyond(&self, position: i64, limit: usize) -> Option<Block<'_>> {
-        Block::scan(&self.terms, &self.closed, self.position(), position, limit)
+    fn data_at(&self, position: i64, limit: usize) -> i32 {
+        let block = Block::scan(&self.terms, &self.closed, self.position(), position, limit);
+        (block.filter(|it| !it.is_padding())).map_or(0, |it| it.len() as i32)
     }
 
     /// Returns the position from which to read. If the driver no longer waits for this reader, the data
@@ -393,21 +392,19 @@ impl<'a> Progress<'a> {
         true
     }
 
-    /// Copies the next data frames, about `wanted` of them, and consumes only the padding before them.
+    /// Copies the next data frames for a poll of `limit` fragments, and consumes only the padding before them.
     /// Returns `None` if there are none, or if they may have been overwritten meanwhile.
-    #[inline]
-    fn copy_frames<'c>(&mut self, copy: &'c mut FrameCopy, wanted: usize) -> Option<&'c [u8]> {
+    #[inline(always)]
+    fn copy_frames<'c>(&mut self, copy: &'c mut FrameCopy, limit: usize) -> Option<&'c [u8]> {
         let (reader, frames) = (self.reader, &mut self.frames);
         let first = frames.next()?.header;
         let (term, offset, mut end) = (frames.term, first.term_offset, frames.offset);
         frames.offset = offset;
-        let room = (FrameCopy::BATCH.min(frames.end - offset) - (end - offset)).max(0) as usize;
-        let more = room.min((wanted - 1).saturating_mul((end - offset) as usize));
-        if more > 0
-            && let Some(block) = reader.scan_beyond(first.position, more)
-            && !block.is_padding()
-        {
-            end += block.len() as i32;
+        // A poll's first fragment is copied alone, so that it does not wait for the cache lines of others.
+        if self.count > 0 {
+            let wanted = (limit - self.count - 1).saturating_mul((end - offset) as usize);
+            let room = FrameCopy::BATCH.min(frames.end - offset) - (end - offset);
+            end += reader.data_at(first.position, wanted.min(room.max(0) as usize));
         }
         // SAFETY: `next` and the scan have found these frames committed.
         let copied = unsafe { copy.take(term, offset, end) };
