@@ -4,11 +4,11 @@
 use std::{path::Path, task::Poll};
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{BlockingOp, Completion, File, FileAccess, FileOps, Outcome, Ticket},
+    cycle::Cycle,
+    io::{BlockingOp, BlockingOps, Completion, File, FileAccess, FileOps, Outcome, Ticket},
     mem::Region,
 };
-use taranis_transport::log::Places as _;
+use taranis_transport::log::Place;
 
 use crate::{
     catalog::Recording,
@@ -66,14 +66,14 @@ impl FrameCheck {
     pub(crate) fn turn(&mut self, cycle: &mut Cycle<'_>) -> Option<Result<bool, String>> {
         match &mut self.state {
             State::Open(ticket @ None) => {
-                *ticket = cycle.blocking_ops().ask(self.open.clone()).ok()
+                *ticket = BlockingOps::of(cycle).ask(self.open.clone()).ok()
             }
             State::Read(file, ticket @ None) => {
                 let span = self.buffer.span(0, HEADER);
                 let span = span.expect("the buffer has a header's length");
                 let base = self.recording.segment_base(self.position);
                 let at = (self.position - base).cast_unsigned();
-                *ticket = cycle.files().read(*file, span, at).ok();
+                *ticket = FileOps::of(cycle).read(*file, span, at).ok();
             }
             State::Open(Some(_)) | State::Read(_, Some(_)) => {}
             State::Over(verdict) => {
@@ -87,7 +87,7 @@ impl FrameCheck {
                     if read.is_ok() && sector.first_damage().is_some() {
                         *verdict = Ok(true);
                     }
-                    sector.close(cycle.files());
+                    sector.close(FileOps::of(cycle));
                     self.sector = None;
                 }
                 return Some(verdict.clone());
@@ -138,7 +138,7 @@ impl FrameCheck {
         let mut header = [0; HEADER];
         let read = self.buffer.read(0, &mut header);
         read.expect("the buffer has a header's length");
-        let place = self.recording.geometry.shape().place(self.position);
+        let place = Place::of(self.recording.geometry.shape(), self.position);
         FrameHeader::read(&header).is_some_and(|header| {
             header.length > 0
                 && header.term_offset == place.offset

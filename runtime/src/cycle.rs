@@ -66,61 +66,46 @@ impl Cycle<'_> {
     }
 }
 
-/// The parts of a [`Cycle`] that only Taranis's own agents use.
-pub trait CycleIo<'a> {
-    /// Returns the submission queue for reads, writes and syncs of durable files.
-    fn files(&mut self) -> &mut FileOps;
+// Only Taranis's own agents use the following parts of a `Cycle`. As its methods they would be part of
+// the users' API.
 
-    /// Returns the submission queue for blocking operations.
-    fn blocking_ops(&mut self) -> &mut BlockingOps;
-
-    /// Returns the queues for a caller that needs several of them at once.
-    fn queues(&mut self) -> Queues<'_>;
-
-    /// Returns the mapper that opens shared memory by path.
-    fn names(&self) -> &'a RegionMapper;
-
-    /// Returns the registry of the clients that wake this thread after writing to shared memory.
-    fn waker_registry(&self) -> &'a WakerRegistry;
-
-    /// Returns the handle for registering heartbeats that must continue while this thread is stalled.
-    fn heartbeats(&self) -> &'a Heartbeats;
+impl FileOps {
+    /// Returns the agent's submission queue for reads, writes and syncs of durable files.
+    #[inline]
+    pub fn of<'c>(cycle: &'c mut Cycle<'_>) -> &'c mut Self {
+        cycle.files
+    }
 }
 
-impl<'a> CycleIo<'a> for Cycle<'a> {
+impl BlockingOps {
+    /// Returns the agent's submission queue for blocking operations.
     #[inline]
-    fn files(&mut self) -> &mut FileOps {
-        self.files
+    pub fn of<'c>(cycle: &'c mut Cycle<'_>) -> &'c mut Self {
+        cycle.blocking_ops
     }
+}
 
+impl RegionMapper {
+    /// Returns the mapper with which the agent opens shared memory by path.
     #[inline]
-    fn blocking_ops(&mut self) -> &mut BlockingOps {
-        self.blocking_ops
+    pub fn of<'a>(cycle: &Cycle<'a>) -> &'a Self {
+        cycle.names
     }
+}
 
+impl WakerRegistry {
+    /// Returns the registry of the clients that wake this thread after writing to shared memory.
     #[inline]
-    fn queues(&mut self) -> Queues<'_> {
-        Queues {
-            mail: self.mail,
-            net: self.net,
-            files: self.files,
-            blocking_ops: self.blocking_ops,
-        }
+    pub fn of<'a>(cycle: &Cycle<'a>) -> &'a Self {
+        cycle.waker_registry
     }
+}
 
+impl Heartbeats {
+    /// Returns the handle for registering heartbeats that must continue while this thread is stalled.
     #[inline]
-    fn names(&self) -> &'a RegionMapper {
-        self.names
-    }
-
-    #[inline]
-    fn waker_registry(&self) -> &'a WakerRegistry {
-        self.waker_registry
-    }
-
-    #[inline]
-    fn heartbeats(&self) -> &'a Heartbeats {
-        self.heartbeats
+    pub fn of<'a>(cycle: &Cycle<'a>) -> &'a Self {
+        cycle.heartbeats
     }
 }
 
@@ -134,6 +119,19 @@ pub struct Queues<'a> {
     pub files: &'a mut FileOps,
     /// The submission queue for blocking operations.
     pub blocking_ops: &'a mut BlockingOps,
+}
+
+impl<'c> Queues<'c> {
+    /// Returns the queues for a caller that needs several of them at once.
+    #[inline]
+    pub fn of(cycle: &'c mut Cycle<'_>) -> Self {
+        Self {
+            mail: cycle.mail,
+            net: cycle.net,
+            files: cycle.files,
+            blocking_ops: cycle.blocking_ops,
+        }
+    }
 }
 
 /// The random number generator of agents, seeded by the system or by the simulator.

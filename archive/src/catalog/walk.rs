@@ -5,7 +5,7 @@ use std::{io, ops::Range, path::Path};
 
 use taranis_runtime::io::Disk;
 use taranis_transport::log::{
-    Places as _,
+    Place,
     frame::{HEADER_LENGTH, aligned},
 };
 
@@ -417,7 +417,7 @@ impl<'a> Window<'a> {
         let Some(header) = FrameHeader::read(self.get(begin, HEADER)?) else {
             return Ok(None);
         };
-        let place = geometry.shape().place(position);
+        let place = Place::of(geometry.shape(), position);
         let fits = header.length >= HEADER_LENGTH
             && header.length <= geometry.shape().left_in_term(position)
             && aligned(header.length) > 0;

@@ -7,8 +7,8 @@
 use taranis_runtime::{
     clock::Now,
     composite,
-    cycle::{Cycle, CycleIo as _, Queues},
-    io::Completions as _,
+    cycle::{Cycle, Queues},
+    io::{FileOps, completions},
     readiness::{Readiness, Schedule},
     scheduler::{Depth, Probe},
 };
@@ -139,8 +139,8 @@ impl ConductorState {
     /// Takes the recorder's completions, and returns their number. Any others remain in the queue.
     pub(super) fn take_recorder_completions(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let link = self.recordings.recorders_mut().link_mut();
-        let Queues { mail, files, .. } = cycle.queues();
-        mail.offer_completions(|completion| link.ended(completion, files))
+        let Queues { mail, files, .. } = Queues::of(cycle);
+        completions::offer(mail, |completion| link.ended(completion, files))
     }
 
     /// Runs one duty cycle, and returns the work count.
@@ -253,7 +253,7 @@ impl ConductorState {
         // already been saved for crash recovery.
         let counters = services.aeron.counters();
         work += services.sessions.turn(cycle.probe(), counters);
-        let queues = cycle.queues();
+        let queues = Queues::of(cycle);
         work += services.store.turn(queues.files, queues.blocking_ops)?;
         Ok(work + recordings.recorders_mut().free_slots(&services.store))
     }
@@ -265,11 +265,11 @@ impl ConductorState {
             files,
             blocking_ops,
             ..
-        } = cycle.queues();
+        } = Queues::of(cycle);
         let mut count = 0;
         let recorders = self.recordings.recorders_mut();
         let mut has_late_failure = recorders.link_mut().take_late_failure();
-        for completion in mail.drain() {
+        for completion in completions::drain(mail) {
             count += 1;
             let left = store
                 .ended(completion, files, blocking_ops)
@@ -304,7 +304,7 @@ impl ConductorState {
         self.turn_components(cycle)?;
         let now_ns = cycle.now.mono_ns;
         let recorders = self.recordings.recorders_mut();
-        recorders.abandon_endings(cycle.files());
+        recorders.abandon_endings(FileOps::of(cycle));
         recorders.link_mut().check_closing(now_ns)?;
         self.replays.link_mut().check_closing(now_ns)?;
         Ok(recorders.len() == 0

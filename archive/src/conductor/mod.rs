@@ -50,7 +50,8 @@ pub use crate::mark::ArchiveMarkError;
 
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
+    heartbeat::Heartbeats,
     scheduler::Probe,
 };
 
@@ -75,7 +76,7 @@ impl Agent for ArchiveConductor {
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         if let Self::Starting(starting) = self {
-            starting.register_heartbeat(cycle.heartbeats());
+            starting.register_heartbeat(Heartbeats::of(cycle));
         }
         Ok(())
     }

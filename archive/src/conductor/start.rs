@@ -3,9 +3,13 @@
 
 use taranis_runtime::{
     agent::Agent,
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     heartbeat::Heartbeats,
-    io::{BlockingOp, Completions as _, FileAccess, FileToken, Opening, Outcome, Ticket},
+    io::{
+        BlockingOp, BlockingOps, FileAccess, FileOps, FileToken, Opening, Outcome, Ticket,
+        completions,
+    },
+    mem::RegionMapper,
 };
 use taranis_transport::client::{
     Aeron, ClientConductor, ClientError, Connect, Handlers, ImageHandlers, RetriedRequest,
@@ -100,7 +104,7 @@ impl Starting {
                     cycle.now,
                 )?))
             }
-            Step::Connect(mut connect) => match connect.poll(cycle.now, cycle.names())? {
+            Step::Connect(mut connect) => match connect.poll(cycle.now, RegionMapper::of(cycle))? {
                 Some((aeron, client)) => {
                     if let Some(id) = self.id_of_another(&aeron) {
                         tracing::warn!(
@@ -126,7 +130,7 @@ impl Starting {
             }
             Step::Open(mut connection, ticket) => {
                 connection.turn(cycle)?;
-                let outcome = cycle.mail.drain().find(|one| one.ticket == ticket);
+                let outcome = completions::drain(cycle.mail).find(|one| one.ticket == ticket);
                 match outcome.map(|completion| completion.outcome) {
                     Some(Outcome::File(token)) => self.subscribe(connection, token, cycle)?,
                     Some(other) => return Err(StartFailed::step(FILE_NAME, failure_of(&other))),
@@ -179,7 +183,7 @@ impl Starting {
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        let ticket = cycle.blocking_ops().ask(blocking_op);
+        let ticket = BlockingOps::of(cycle).ask(blocking_op);
         ticket.map_err(|full| StartFailed::step(FILE_NAME, full))
     }
 
@@ -192,7 +196,7 @@ impl Starting {
         let setup = self.setup();
         let (context, settings, catalog) = (&setup.context, &setup.settings, &setup.catalog);
         let (durability, opened) = (context.catalog_durability(), (token, catalog.end()));
-        let file = CatalogFile::adopt(context.dir.clone(), opened, durability, cycle.files())
+        let file = CatalogFile::adopt(context.dir.clone(), opened, durability, FileOps::of(cycle))
             .map_err(|full| StartFailed::step(FILE_NAME, full))?;
         let remote = (settings.control_channel.clone(), settings.control_stream_id);
         let local = (

@@ -14,10 +14,10 @@ use std::{
 };
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     io::{
-        BlockingOp, Completion, Disk, Durability, File, FileAccess, FileOps, Opening, Outcome,
-        Ticket,
+        BlockingOp, BlockingOps, Completion, Disk, Durability, File, FileAccess, FileOps, Opening,
+        Outcome, Ticket,
     },
 };
 
@@ -153,7 +153,7 @@ impl NextSegment {
                 self.create(next, cycle)
             }
             (&State::Growing(file, length), Some(next)) if is_current => {
-                self.grow(file, length, next, cycle.files())
+                self.grow(file, length, next, FileOps::of(cycle))
             }
             (State::Ready(_), Some(_)) if is_current && !writer.may_roll() => 0,
             (State::Ready(_), Some(next)) if is_current => {
@@ -181,8 +181,7 @@ impl NextSegment {
             },
         };
         self.segment = Some(next.segment);
-        self.state = cycle
-            .blocking_ops()
+        self.state = BlockingOps::of(cycle)
             .ask(create)
             .map_or(State::Absent, State::Creating);
         1
@@ -211,11 +210,11 @@ impl NextSegment {
             path_of(&self.directory, segment),
             segment.path_in(&self.directory),
         );
-        let Ok(ticket) = cycle.blocking_ops().ask(BlockingOp::Rename { from, to }) else {
+        let Ok(ticket) = BlockingOps::of(cycle).ask(BlockingOp::Rename { from, to }) else {
             return 0;
         };
         if let State::Ready(file) = mem::replace(&mut self.state, State::Renaming(ticket)) {
-            writer.roll_to(file, cycle.files());
+            writer.roll_to(file, FileOps::of(cycle));
         }
         1
     }
@@ -226,10 +225,10 @@ impl NextSegment {
             return 0;
         };
         if let State::Growing(file, _) | State::Ready(file) = self.state {
-            cycle.files().release(file);
+            FileOps::of(cycle).release(file);
         }
         let path = path_of(&self.directory, segment);
-        let removal = cycle.blocking_ops().ask(BlockingOp::Unlink { path });
+        let removal = BlockingOps::of(cycle).ask(BlockingOp::Unlink { path });
         self.state = removal.map_or(State::Unused, State::Removing);
         usize::from(removal.is_ok())
     }

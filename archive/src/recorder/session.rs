@@ -14,8 +14,8 @@ use std::path::PathBuf;
 
 use taranis_runtime::{
     clock::Now,
-    cycle::{Cycle, CycleIo as _},
-    io::{Completion, FileOps, Wake},
+    cycle::{Cycle, Queues},
+    io::{BlockingOps, Completion, FileOps, Wake},
     mem::Word64,
 };
 use taranis_transport::client::{Counter, Image};
@@ -202,7 +202,7 @@ impl RecordingSession {
                     "writing checksums"
                 }
                 Some(sums) => {
-                    sums.close(cycle.files());
+                    sums.close(FileOps::of(cycle));
                     OPENING
                 }
                 None => OPENING,
@@ -306,14 +306,14 @@ impl RecordingSession {
                 .as_mut()
                 .is_some_and(|it| writer.store(&piece, it.open()))
             {
-                writer.take(&piece, cycle.files());
+                writer.take(&piece, FileOps::of(cycle));
             }
             work += 1;
         }
         if let Some(next) = &mut self.next {
             work += next.work(&mut self.writer, self.phase != Phase::Recording, cycle);
         }
-        let queues = cycle.queues();
+        let queues = Queues::of(cycle);
         work + self.writer.work(queues.files, queues.blocking_ops)
     }
 
@@ -416,9 +416,9 @@ impl Session for RecordingSession {
         if let Some(map) = &mut self.map {
             let open = self.writer.open_base().filter(|_| !is_stopping);
             let next = next.filter(|_| !is_stopping).map(|(_, base)| base);
-            work += map.work(open, next, cycle.blocking_ops());
+            work += map.work(open, next, BlockingOps::of(cycle));
         }
-        work += (self.writer).write_zeros(next, is_stopping, now_ns, cycle.files());
+        work += (self.writer).write_zeros(next, is_stopping, now_ns, FileOps::of(cycle));
         if is_stopping
             && self.writer.is_settled()
             && self.map.iter().all(SegmentMaps::is_closed)
@@ -426,12 +426,12 @@ impl Session for RecordingSession {
             && self.sums.iter().all(|it| it.is_settled())
         {
             if let Some(sums) = self.sums.take() {
-                sums.close(cycle.files());
+                sums.close(FileOps::of(cycle));
             }
-            self.writer.close(cycle.files());
+            self.writer.close(FileOps::of(cycle));
             self.phase = Phase::Over;
         }
-        work += self.writer.write_back(now_ns, cycle.files());
+        work += self.writer.write_back(now_ns, FileOps::of(cycle));
         let pause_ns = self.pause_ns.unwrap_or(now_ns + PAUSE_NS);
         self.pause_ns = (!is_stopping && self.writer.awaits_pause()).then_some(pause_ns);
         self.is_pending =

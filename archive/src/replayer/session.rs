@@ -4,14 +4,14 @@
 use std::{io::ErrorKind, path::PathBuf};
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
+    cycle::{Cycle, Queues},
     io::{BlockingOps, Completion, File, FileAccess, FileOps, Outcome, Ticket},
     mem::{Region, Span},
 };
 use taranis_transport::{
     client::{ExclusivePublication, Loader, Refused},
     log::{
-        Places as _,
+        Place,
         frame::FRAME_ALIGNMENT,
         load::{FirstHeader, Next, NoFrame},
     },
@@ -157,11 +157,11 @@ impl Session for ReplaySession {
         }
         self.advance(cycle).unwrap_or_else(|end| {
             if let Segment::Open { file, .. } | Segment::Reading { file, .. } = self.segment {
-                cycle.files().release(file);
+                FileOps::of(cycle).release(file);
             }
             self.verified
                 .iter_mut()
-                .for_each(|it| it.close(cycle.files()));
+                .for_each(|it| it.close(FileOps::of(cycle)));
             self.end = Some(end);
             0
         })
@@ -243,7 +243,7 @@ impl ReplaySession {
                 if self.verified.is_some() {
                     return self.read_verified(cycle);
                 }
-                let queues = cycle.queues();
+                let queues = Queues::of(cycle);
                 self.read(queues.files, queues.blocking_ops)
             }
             _ if is_final => Err(self.at_end()),
@@ -553,7 +553,7 @@ fn ignore_temporary(refused: Refused) -> Result<(), ReplayEnd> {
 /// as in Aeron's error messages.
 pub(crate) fn place_of(recording: &Recording, position: i64, frame_offset: usize) -> String {
     let base = recording.segment_base(position);
-    let term_offset = recording.geometry.shape().place(position).offset;
+    let term_offset = Place::of(recording.geometry.shape(), position).offset;
     format!(
         "{} (segmentFilePosition={base}, segmentOffset={}, termOffset={term_offset}, frameOffset={frame_offset})",
         position + frame_offset as i64,

@@ -4,7 +4,7 @@
 use std::{ops::Range, path::PathBuf, task::Poll};
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     io::{Completion, FileOps},
 };
 
@@ -69,7 +69,7 @@ impl VerifiedReads {
                 .as_ref()
                 .is_some_and(|it| it.segment() != segment)
         {
-            self.close(cycle.files());
+            self.close(FileOps::of(cycle));
         }
         let reader = self
             .reader

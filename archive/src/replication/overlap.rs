@@ -7,13 +7,13 @@
 use std::{path::Path, task::Poll};
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{BlockingOp, Completion, FileAccess, FileToken, Outcome, Ticket},
+    cycle::Cycle,
+    io::{BlockingOp, BlockingOps, Completion, FileAccess, FileOps, FileToken, Outcome, Ticket},
     mem::Region,
 };
 use taranis_transport::{
     client::Image,
-    log::{Action, Places as _, frame::aligned},
+    log::{Action, Place, frame::aligned},
 };
 
 use super::ReplicationOrder;
@@ -147,16 +147,16 @@ impl OverlapRead {
     pub(crate) fn turn(&mut self, cycle: &mut Cycle<'_>) {
         self.state = match std::mem::replace(&mut self.state, State::Over(Ok(()))) {
             State::ToOpen(open) => {
-                let ticket = cycle.blocking_ops().ask(open.clone());
+                let ticket = BlockingOps::of(cycle).ask(open.clone());
                 ticket.map_or(State::ToOpen(open), State::Waiting)
             }
-            State::Opened(token) if cycle.files().room() >= 2 => {
+            State::Opened(token) if FileOps::of(cycle).room() >= 2 => {
                 let span = self.buffer.span(0, self.buffer.len());
                 let span = span.expect("a buffer has its own length");
                 let at = self.begin - self.copy.segment_base(self.begin);
-                let read = cycle.files().adopt(token).and_then(|file| {
-                    let read = cycle.files().read(file, span, at.cast_unsigned());
-                    cycle.files().release(file);
+                let read = FileOps::of(cycle).adopt(token).and_then(|file| {
+                    let read = FileOps::of(cycle).read(file, span, at.cast_unsigned());
+                    FileOps::of(cycle).release(file);
                     read
                 });
                 read.map_or_else(|full| State::Over(Err(full.to_string())), State::Waiting)
@@ -195,7 +195,7 @@ impl OverlapRead {
         // contains a header does not.
         let (mut frames, mut next) = (Vec::new(), bytes.len());
         for at in (0..bytes.len()).step_by(HEADER).rev() {
-            let place = self.copy.geometry.shape().place(self.begin + at as i64);
+            let place = Place::of(self.copy.geometry.shape(), self.begin + at as i64);
             if let Some(header) = FrameHeader::read(&bytes[at..])
                 && (header.term_id, header.term_offset) == (place.term_id, place.offset)
                 && header.length >= HEADER as i32

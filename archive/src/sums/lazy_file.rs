@@ -7,10 +7,10 @@ use std::{
 };
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     io::{
-        BlockingOp, Completion, Durability, File, FileAccess, FileOps, IoFailure, Opening, Outcome,
-        Ticket,
+        BlockingOp, BlockingOps, Completion, Durability, File, FileAccess, FileOps, IoFailure,
+        Opening, Outcome, Ticket,
     },
     mem::{Region, Span},
 };
@@ -114,10 +114,14 @@ impl LazyFile {
                 access: it.access,
                 opening: it.opening,
             };
-            match ready!(self.poll(|it| cycle.blocking_ops().ask(open(it)).ok())) {
+            match ready!(self.poll(|it| BlockingOps::of(cycle).ask(open(it)).ok())) {
                 Outcome::File(token) => {
                     (self.alignment, self.found_length) = (token.alignment(), token.len());
-                    self.file = Some(cycle.files().adopt(token).map_err(|_| TOO_MANY_FILES)?);
+                    self.file = Some(
+                        FileOps::of(cycle)
+                            .adopt(token)
+                            .map_err(|_| TOO_MANY_FILES)?,
+                    );
                 }
                 Outcome::Failed(failure)
                     if self.access == FileAccess::Direct
@@ -152,7 +156,7 @@ impl LazyFile {
         cycle: &mut Cycle<'_>,
     ) -> Poll<Result<usize, IoFailure>> {
         let file = ready!(self.open(cycle))?;
-        self.poll(|_| cycle.files().read(file, span, at).ok())
+        self.poll(|_| FileOps::of(cycle).read(file, span, at).ok())
             .map(moved)
     }
 
@@ -169,8 +173,7 @@ impl LazyFile {
             let done = self.written;
             let rest = span.region().span(span.offset() + done, span.len() - done);
             let write = |_: &Self| {
-                cycle
-                    .files()
+                FileOps::of(cycle)
                     .write(file, rest.ok()?, at + done as u64, durability)
                     .ok()
             };
@@ -189,7 +192,7 @@ impl LazyFile {
         operation: impl FnOnce(PathBuf) -> BlockingOp,
         cycle: &mut Cycle<'_>,
     ) -> Poll<Result<(), IoFailure>> {
-        let polled = self.poll(|it| cycle.blocking_ops().ask(operation(it.path.clone())).ok());
+        let polled = self.poll(|it| BlockingOps::of(cycle).ask(operation(it.path.clone())).ok());
         polled.map(|outcome| match outcome {
             Outcome::Done => Ok(()),
             other => Err(failure_of(&other)),

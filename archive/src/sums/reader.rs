@@ -8,7 +8,7 @@ use std::{
 };
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     io::{Completion, FileOps, IoFailure, Opening},
     mem::{Region, buffer::Buffer},
 };
@@ -279,7 +279,7 @@ impl Part {
                 }
             }
             if is_direct && !self.is_missing {
-                self.file.bypass_cache(cycle.files());
+                self.file.bypass_cache(FileOps::of(cycle));
                 ready!(self.file.open(cycle))?;
             }
             let limit = if self.has_failed {
@@ -293,7 +293,7 @@ impl Part {
                 // Not every file system tells which alignment it needs.
                 Err(failure)
                     if failure.kind() == ErrorKind::InvalidInput
-                        && self.file.use_cache(cycle.files()) =>
+                        && self.file.use_cache(FileOps::of(cycle)) =>
                 {
                     continue;
                 }
@@ -347,7 +347,7 @@ mod tests {
         cycle::Rng,
         halt::Halt,
         invoker::Invoker,
-        io::{Completions as _, plain::PlainBackend},
+        io::{completions, plain::PlainBackend},
         mem::RegionMapper,
         testing::{FreshDir, refuse::refusing, until},
     };
@@ -372,7 +372,7 @@ mod tests {
         }
 
         fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-            for completion in cycle.mail.drain() {
+            for completion in completions::drain(cycle.mail) {
                 self.0.ended(completion);
             }
             if let Poll::Ready(read) = self.0.poll(cycle) {

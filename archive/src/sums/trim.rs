@@ -6,8 +6,8 @@ use std::{
 };
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{BlockingOp, Completion, Durability, IoFailure, Opening},
+    cycle::Cycle,
+    io::{BlockingOp, Completion, Durability, FileOps, IoFailure, Opening},
     mem::Span,
 };
 
@@ -78,8 +78,8 @@ impl Trim {
     /// Advances the operation, which results in the entry of the last sector.
     pub(crate) fn poll(&mut self, cycle: &mut Cycle<'_>) -> Poll<Result<Entry, IoFailure>> {
         let result = ready!(self.advance(cycle));
-        self.reader.close(cycle.files());
-        self.file.close(cycle.files());
+        self.reader.close(FileOps::of(cycle));
+        self.file.close(FileOps::of(cycle));
         Poll::Ready(result.map(|()| self.last))
     }
 

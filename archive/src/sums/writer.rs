@@ -9,7 +9,7 @@
 use std::{collections::VecDeque, path::PathBuf, task::Poll};
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     io::{Completion, Durability, FileOps, IoFailure, Opening},
     mem::{Region, Span, Word64},
 };
@@ -318,7 +318,7 @@ impl SumWriter {
             && let Some(file) = self.file.take()
         {
             self.full.add(file, end);
-            self.full.sync(UNSYNCED_SEGMENTS / 2, cycle.files());
+            self.full.sync(UNSYNCED_SEGMENTS / 2, FileOps::of(cycle));
             self.segment.base = end;
             self.file = LazyFile::new(
                 path_of(&self.directory, self.segment),

@@ -4,7 +4,7 @@ use std::{ops::ControlFlow, path::Path};
 
 use taranis_runtime::{io::Disk, mem::RegionSource};
 use taranis_transport::log::{
-    Places as _,
+    Place,
     frame::{HEADER_LENGTH, aligned},
 };
 
@@ -128,7 +128,7 @@ fn check_header(
             "frameLength={length} (expected={HEADER_LENGTH} to {longest})"
         ));
     }
-    let place = shape.place(position);
+    let place = Place::of(shape, position);
     let fields = [
         ("termOffset", header.term_offset, place.offset),
         ("termId", header.term_id, place.term_id),

@@ -3,10 +3,11 @@
 use crossbeam_channel::{Receiver, Sender, TryRecvError};
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _, Queues},
-    io::Completions as _,
+    cycle::{Cycle, Queues},
+    io::completions,
     mem::Word64,
     scheduler::Probe,
+    wakers::WakerRegistry,
 };
 
 use super::{
@@ -65,7 +66,7 @@ impl<S: Session> WorkerAgent<S> {
             if let Command::Show(meters) = &command {
                 // This thread polls streams of the archive's Aeron client. Register it under that
                 // client's id, so that clients in other processes can wake it.
-                cycle.waker_registry().welcome(meters.client_id);
+                WakerRegistry::of(cycle).welcome(meters.client_id);
             }
             self.worker.handle(command);
         }
@@ -98,8 +99,8 @@ impl<S: Session> Agent for WorkerAgent<S> {
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let mut work = self.take_commands(cycle);
-        let Queues { mail, files, .. } = cycle.queues();
-        for completion in mail.drain() {
+        let Queues { mail, files, .. } = Queues::of(cycle);
+        for completion in completions::drain(mail) {
             let unclaimed = self.worker.ended(completion, files);
             if unclaimed.is_some_and(|it| may_be_lost_write(&it.outcome)) {
                 let count = self.late_failures.load_acquire();

@@ -11,10 +11,11 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _},
+    cycle::{Cycle, Queues},
     io::{
-        BlockingOp, Completion, Completions as _, Disk, Durability, FileAccess, IoFailure,
+        BlockingOp, BlockingOps, Completion, Disk, Durability, FileAccess, FileOps, IoFailure,
         MemoryDisk, Opening, OsDisk, Outcome, Ticket, blocking::BLOCKING_OPS_PER_AGENT,
+        completions,
     },
     testing::{
         dir::FreshDir,
@@ -475,24 +476,28 @@ impl Agent for Editor {
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        self.pending = Some(cycle.blocking_ops().ask(blocking_op).map_err(Fault::stop)?);
+        self.pending = Some(
+            BlockingOps::of(cycle)
+                .ask(blocking_op)
+                .map_err(Fault::stop)?,
+        );
         Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let completions: Vec<_> = cycle.mail.drain().collect();
+        let completions: Vec<_> = completions::drain(cycle.mail).collect();
         for completion in completions {
             match (&mut self.file, completion.outcome) {
                 (None, Outcome::File(token)) => {
                     let opened = (token, self.catalog.end());
                     let (directory, taken) = (self.directory.clone(), Durability::Taken);
-                    let file = CatalogFile::adopt(directory, opened, taken, cycle.files());
+                    let file = CatalogFile::adopt(directory, opened, taken, FileOps::of(cycle));
                     self.file = Some(file.unwrap());
                 }
                 (Some(file), outcome) => {
                     let ticket = completion.ticket;
                     let completion = Completion { ticket, outcome };
-                    let queues = cycle.queues();
+                    let queues = Queues::of(cycle);
                     file.take(completion, queues.files, queues.blocking_ops);
                 }
                 (None, other) => panic!("{other:?}"),
@@ -507,7 +512,7 @@ impl Agent for Editor {
             file.stage(edit(&mut self.catalog));
             self.edits.next();
         }
-        let queues = cycle.queues();
+        let queues = Queues::of(cycle);
         file.work(queues.files, queues.blocking_ops)
             .map_err(Fault::stop)?;
         if file.is_idle() && self.edits.len() == 0 {

@@ -11,12 +11,12 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _, Rng},
+    cycle::{Cycle, Queues, Rng},
     halt::Halt,
     invoker::{CycleStatus, Invoker},
     io::{
-        BlockingOp, Completions as _, Disk as _, Durability, FileAccess, Opening, OsDisk, Outcome,
-        Ticket, plain::PlainBackend,
+        BlockingOp, BlockingOps, Disk as _, Durability, FileAccess, FileOps, Opening, OsDisk,
+        Outcome, Ticket, completions, plain::PlainBackend,
     },
     mem::RegionMapper,
     testing::dir::FreshDir,
@@ -121,7 +121,7 @@ impl Recorder {
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        self.pending = Some(cycle.blocking_ops().ask(blocking_op).unwrap());
+        self.pending = Some(BlockingOps::of(cycle).ask(blocking_op).unwrap());
         self.state = State::Opening;
     }
 
@@ -132,7 +132,7 @@ impl Recorder {
         let directory = self.plan.settings.directory.clone();
         let durability = self.plan.settings.durability;
         let opened = (token, self.catalog.end());
-        let file = CatalogFile::adopt(directory, opened, durability, cycle.files()).unwrap();
+        let file = CatalogFile::adopt(directory, opened, durability, FileOps::of(cycle)).unwrap();
         self.file = Some(file);
         let (id, changes) = self.catalog.added(self.plan.new.clone()).unwrap();
         self.stage(changes);
@@ -164,7 +164,7 @@ impl Agent for Recorder {
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let completions: Vec<_> = cycle.mail.drain().collect();
+        let completions: Vec<_> = completions::drain(cycle.mail).collect();
         for completion in completions {
             if self.pending == Some(completion.ticket) {
                 self.pending = None;
@@ -173,15 +173,15 @@ impl Agent for Recorder {
             }
             let mut left = Some(completion);
             if let (Some(file), Some(completion)) = (&mut self.file, left.take()) {
-                let queues = cycle.queues();
+                let queues = Queues::of(cycle);
                 left = file.take(completion, queues.files, queues.blocking_ops);
             }
             if let (State::Recording(recording), Some(completion)) = (&mut self.state, left) {
-                recording.writer.ended(completion, cycle.files());
+                recording.writer.ended(completion, FileOps::of(cycle));
             }
         }
         if let Some(file) = &mut self.file {
-            let queues = cycle.queues();
+            let queues = Queues::of(cycle);
             file.work(queues.files, queues.blocking_ops)
                 .map_err(Fault::stop)?;
         }
@@ -193,7 +193,7 @@ impl Agent for Recorder {
                     return Err(Fault::stop(failed));
                 }
                 if recording.turn(&self.plan.messages, cycle) {
-                    recording.writer.close(cycle.files());
+                    recording.writer.close(FileOps::of(cycle));
                     let (id, position) = (recording.id, recording.writer.recorded().position());
                     let expected_content = recording.expected_content.clone();
                     let stop = Stop {
@@ -235,9 +235,9 @@ impl Recording {
             };
             let piece = Piece::of(&block);
             self.expected_content.append(&piece, block.bytes());
-            self.writer.take(&piece, cycle.files());
+            self.writer.take(&piece, FileOps::of(cycle));
         }
-        let queues = cycle.queues();
+        let queues = Queues::of(cycle);
         self.writer.work(queues.files, queues.blocking_ops);
         let recorded = self.writer.recorded().position();
         self.stream.commit(recorded);

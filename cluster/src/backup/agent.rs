@@ -5,7 +5,8 @@ use std::mem;
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
+    heartbeat::Heartbeats,
     io::Disk,
     log_limiter::LogLimiter,
 };
@@ -93,7 +94,7 @@ impl Agent for ClusterBackup {
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         self.mark.signal_ready(cycle.now);
-        self.mark.keep_up(cycle.heartbeats());
+        self.mark.keep_up(Heartbeats::of(cycle));
         Ok(())
     }
 

@@ -5,8 +5,8 @@ use std::mem;
 
 use taranis_runtime::{
     clock::Now,
-    cycle::{Cycle, CycleIo as _, Queues},
-    io::Completions as _,
+    cycle::{Cycle, Queues},
+    io::completions,
     retry_backoff::RetryBackoff,
 };
 use taranis_transport::client::Aeron;
@@ -201,8 +201,8 @@ impl Backup {
             files,
             blocking_ops,
             ..
-        } = cycle.queues();
-        for completion in mail.drain() {
+        } = Queues::of(cycle);
+        for completion in completions::drain(mail) {
             if let Some(completion) = self.stored.take(completion, files, blocking_ops)
                 && let Some(completion) =
                     self.continuity.writer.take(completion, files, blocking_ops)

@@ -2,8 +2,9 @@
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     halt::{Cause, Halt, with_cause},
+    heartbeat::Heartbeats,
     log_limiter::LogLimiter,
     scheduler::{Depth, Probe},
 };
@@ -127,7 +128,7 @@ impl Agent for ConsensusModule {
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         self.mark.signal_ready(cycle.now);
-        self.mark.keep_up(cycle.heartbeats());
+        self.mark.keep_up(Heartbeats::of(cycle));
         Ok(())
     }
 

@@ -5,8 +5,8 @@
 use std::path::Path;
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _, Queues},
-    io::{Completions as _, Disk, Durability},
+    cycle::{Cycle, Queues},
+    io::{Disk, Durability, completions},
 };
 
 use super::{
@@ -305,8 +305,8 @@ impl ModuleFiles {
             files,
             blocking_ops,
             ..
-        } = cycle.queues();
-        for completion in mail.drain() {
+        } = Queues::of(cycle);
+        for completion in completions::drain(mail) {
             let mut left = Some(completion);
             self.for_each(|file| {
                 left = left

@@ -4,8 +4,9 @@ use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     config::Nanos,
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     halt::{Cause, Halt, with_cause},
+    heartbeat::Heartbeats,
     mem::Word64,
     readiness::wake_when_idle,
     scheduler::Probe,
@@ -508,7 +509,7 @@ impl Agent for ServiceContainer {
         self.counters = Some(counters);
         if let Some(mark) = &self.mark {
             mark.signal_ready(cycle.now);
-            mark.keep_up(cycle.heartbeats());
+            mark.keep_up(Heartbeats::of(cycle));
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use taranis_runtime::cycle::{Cycle, CycleIo as _};
+use taranis_runtime::{cycle::Cycle, mem::RegionMapper};
 
 /// The free space at which even a small file may not be replaced.
 const LEAST_BYTES: u64 = 64 << 10;
@@ -35,8 +35,7 @@ impl DiskSpace {
         }
         self.measured_ns = Some(now_ns);
         self.shortage = self.limits.iter().find_map(|(dir, limit)| {
-            let free = cycle
-                .names()
+            let free = RegionMapper::of(cycle)
                 .free_bytes(dir)
                 .ok()
                 .filter(|it| it <= limit)?;

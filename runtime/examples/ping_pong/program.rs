@@ -1,7 +1,21 @@
 // Two agents exchange numbered datagrams: first on two pinned threads, and then in a simulation.
 use std::{error::Error, net::SocketAddr};
 
-use taranis_runtime::{agent::{Agent, Fault, WorkStatus}, cycle::{Cycle, Rng, CycleIo as _}, halt::Halt, idle::IdleStrategy, invoker::Invoker, io::{BackendChoice, Backends, BlockingOp, Interest, Outcome, Socket, SocketOptions, UdpOps as _, Completions as _}, mem::RegionMapper, pin, runner::{Runners, ThreadPlan}, sim::{Settings, Simulation}};
+use taranis_runtime::{
+    agent::{Agent, Fault, WorkStatus},
+    cycle::{Cycle, Rng},
+    halt::Halt,
+    idle::IdleStrategy,
+    invoker::Invoker,
+    io::{
+        BackendChoice, Backends, BlockingOp, BlockingOps, Interest, Outcome, Socket, SocketOptions,
+        completions,
+    },
+    mem::RegionMapper,
+    pin,
+    runner::{Runners, ThreadPlan},
+    sim::{Settings, Simulation},
+};
 
 const ROUND_TRIPS: u32 = 100;
 const RESEND_NS: i64 = 10_000_000;
@@ -18,13 +32,13 @@ impl Port {
         if let Self::Unbound(local) = *self {
             let options = SocketOptions::UNICAST;
             let bind = BlockingOp::Bind { local, options };
-            cycle.blocking_ops().ask(bind).map_err(Fault::stop)?;
+            BlockingOps::of(cycle).ask(bind).map_err(Fault::stop)?;
             *self = Self::Binding;
         }
-        for completion in cycle.mail.drain() {
+        for completion in completions::drain(cycle.mail) {
             match (completion.outcome, &*self) {
                 (Outcome::Socket(token), _) => {
-                    let socket = cycle.net.adopt(token, Interest::Receive);
+                    let socket = Socket::adopt(cycle.net, token, Interest::Receive);
                     *self = Self::Bound(socket.map_err(Fault::stop)?);
                 }
                 (Outcome::Failed(error), Self::Binding) => return Err(Fault::stop(error)),
@@ -51,8 +65,8 @@ impl Agent for Pong {
             return Ok(WorkStatus::Worked(0));
         };
         let mut work = 0;
-        for ping in cycle.mail.datagrams().filter(|it| it.bytes.len() == 4) {
-            let queued = cycle.net.send_copy(socket, ping.bytes, Some(ping.from));
+        for ping in completions::datagrams(cycle.mail).filter(|it| it.bytes.len() == 4) {
+            let queued = socket.send_copy(cycle.net, ping.bytes, Some(ping.from));
             work += usize::from(queued.is_ok());
         }
         Ok(WorkStatus::Worked(work))
@@ -90,7 +104,7 @@ impl Agent for Ping {
             return Ok(WorkStatus::Worked(0));
         };
         let (now_ns, expected) = (cycle.now.mono_ns, self.number.to_le_bytes());
-        if cycle.mail.datagrams().any(|it| it.bytes == expected) {
+        if completions::datagrams(cycle.mail).any(|it| it.bytes == expected) {
             (self.number, self.send_ns) = (self.number + 1, now_ns);
         }
         if self.number == ROUND_TRIPS {
@@ -100,7 +114,7 @@ impl Agent for Ping {
         let is_due = now_ns >= self.send_ns;
         if is_due {
             let bytes = self.number.to_le_bytes();
-            let queued = cycle.net.send_copy(socket, &bytes, Some(self.to));
+            let queued = socket.send_copy(cycle.net, &bytes, Some(self.to));
             queued.map_err(Fault::count)?;
             self.send_ns = now_ns + RESEND_NS;
         }

@@ -82,8 +82,8 @@ mod tests {
     use crate::{
         cycle::Rng,
         io::{
-            AgentId, BackendChoice, Backends, IoQueues, SocketOptions, UdpOps as _,
-            plain::bind::bind, socket::SocketSource, uring::RingSizes,
+            AgentId, BackendChoice, Backends, IoQueues, Socket, SocketOptions, plain::bind::bind,
+            socket::SocketSource, uring::RingSizes,
         },
         mem::RegionMapper,
         testing::skip,
@@ -97,7 +97,7 @@ mod tests {
         let mut queues = IoQueues::of(AgentId::default(), RegionMapper::of_files(), Rng::new());
         for _ in 0..3 {
             let token = bind((Ipv4Addr::LOCALHOST, 0).into(), &SocketOptions::UNICAST).unwrap();
-            queues.net.adopt(token, Interest::Receive).unwrap();
+            Socket::adopt(&mut queues.net, token, Interest::Receive).unwrap();
         }
         backend.submit(&mut queues);
         let [_, before, after] = [(); 3].map(|()| {
@@ -130,7 +130,7 @@ mod tests {
                 panic!("the socket is real");
             };
             let socket = fd.try_clone().unwrap();
-            queues.net.adopt(token, interest).unwrap();
+            Socket::adopt(&mut queues.net, token, interest).unwrap();
             socket
         });
         let micros = || {

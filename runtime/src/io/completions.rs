@@ -1,5 +1,6 @@
 //! An agent's completion queue (`CompletionQueue`), which holds the datagrams and completions that
-//! have arrived since its last duty cycle.
+//! have arrived since its last duty cycle. Users see only its methods. Taranis's own agents read the
+//! datagrams and the full outcomes with the functions of this module.
 
 use std::{fmt, io, net::SocketAddr, ops::Range, vec::Drain};
 
@@ -26,7 +27,7 @@ impl CompletionQueue {
     /// Takes the completions, in order of completion: the ticket of each operation, such as a
     /// [watch](super::NetOut::watch), and its result.
     pub fn take_completions(&mut self) -> impl Iterator<Item = (Ticket, io::Result<()>)> {
-        self.drain().map(|done| match done.outcome {
+        drain(self).map(|done| match done.outcome {
             Outcome::Failed(failure) => (done.ticket, Err(failure.into())),
             _ => (done.ticket, Ok(())),
         })
@@ -67,79 +68,60 @@ impl CompletionQueue {
     }
 }
 
-/// The datagrams and the full outcomes in a [`CompletionQueue`], which only Taranis's own agents use.
-pub trait Completions {
-    /// Returns the datagrams, in order of arrival per socket.
-    fn datagrams(&self) -> impl Iterator<Item = Datagram<'_>>;
-
-    /// Returns the datagrams grouped by receive. Datagrams that the kernel coalesced form one
-    /// contiguous `Run`.
-    fn runs(&self) -> impl Iterator<Item = Run<'_>>;
-
-    /// Like `runs`, with the kernel's receive timestamp in nanoseconds since the epoch. The
-    /// timestamp is `None` unless the socket is a real one with [timestamps
-    /// enabled](SocketToken::time_arrivals).
-    fn timed_runs(&self) -> impl Iterator<Item = (Run<'_>, Option<i64>)>;
-
-    /// Takes the outcome of one operation, if it has arrived. This lets several components share
-    /// one agent's queue.
-    fn take_outcome(&mut self, ticket: Ticket) -> Option<Outcome>;
-
-    /// Passes each completion to `take`, and keeps those that it returns, in order. Returns the
-    /// number that were taken.
-    fn offer_completions(&mut self, take: impl FnMut(Completion) -> Option<Completion>) -> usize;
-
-    /// Drains the completions, in order of completion. Each operation's ticket is returned exactly
-    /// once.
-    fn drain(&mut self) -> Drain<'_, Completion>;
-
-    /// Returns the sockets that have had a datagram refused since the agent's last duty cycle.
-    fn refused_sockets(&self) -> &[Socket];
+/// Returns the datagrams, in order of arrival per socket.
+pub fn datagrams(mail: &CompletionQueue) -> impl Iterator<Item = Datagram<'_>> {
+    runs(mail).flat_map(Run::datagrams)
 }
 
-impl Completions for CompletionQueue {
-    fn datagrams(&self) -> impl Iterator<Item = Datagram<'_>> {
-        self.runs().flat_map(Run::datagrams)
-    }
+/// Returns the datagrams grouped by receive. Datagrams that the kernel coalesced form one
+/// contiguous `Run`.
+pub fn runs(mail: &CompletionQueue) -> impl Iterator<Item = Run<'_>> {
+    mail.datagrams.iter().map(Received::run)
+}
 
-    fn runs(&self) -> impl Iterator<Item = Run<'_>> {
-        self.datagrams.iter().map(Received::run)
-    }
+/// Like [`runs`], with the kernel's receive timestamp in nanoseconds since the epoch. The
+/// timestamp is `None` unless the socket is a real one with [timestamps
+/// enabled](SocketToken::time_arrivals).
+pub fn timed_runs(mail: &CompletionQueue) -> impl Iterator<Item = (Run<'_>, Option<i64>)> {
+    mail.datagrams.iter().map(|one| (one.run(), one.arrived_ns))
+}
 
-    fn timed_runs(&self) -> impl Iterator<Item = (Run<'_>, Option<i64>)> {
-        self.datagrams.iter().map(|one| (one.run(), one.arrived_ns))
-    }
+/// Takes the outcome of one operation, if it has arrived. This lets several components share
+/// one agent's queue.
+pub fn take_outcome(mail: &mut CompletionQueue, ticket: Ticket) -> Option<Outcome> {
+    let at = mail
+        .completions
+        .iter()
+        .position(|done| done.ticket == ticket)?;
+    Some(mail.completions.remove(at).outcome)
+}
 
-    fn take_outcome(&mut self, ticket: Ticket) -> Option<Outcome> {
-        let at = self
-            .completions
-            .iter()
-            .position(|done| done.ticket == ticket)?;
-        Some(self.completions.remove(at).outcome)
+/// Passes each completion to `take`, and keeps those that it returns, in order. Returns the
+/// number that were taken.
+#[inline]
+pub fn offer(
+    mail: &mut CompletionQueue,
+    mut take: impl FnMut(Completion) -> Option<Completion>,
+) -> usize {
+    let count = mail.completions.len();
+    for _ in 0..count {
+        let left = take(mail.completions.remove(0));
+        mail.completions.extend(left);
     }
+    count - mail.completions.len()
+}
 
-    #[inline]
-    fn offer_completions(
-        &mut self,
-        mut take: impl FnMut(Completion) -> Option<Completion>,
-    ) -> usize {
-        let count = self.completions.len();
-        for _ in 0..count {
-            let left = take(self.completions.remove(0));
-            self.completions.extend(left);
-        }
-        count - self.completions.len()
-    }
+/// Drains the completions, in order of completion. Each operation's ticket is returned exactly
+/// once.
+#[inline]
+pub fn drain(mail: &mut CompletionQueue) -> Drain<'_, Completion> {
+    mail.completions.drain(..)
+}
 
-    #[inline]
-    fn drain(&mut self) -> Drain<'_, Completion> {
-        self.completions.drain(..)
-    }
-
-    #[inline]
-    fn refused_sockets(&self) -> &[Socket] {
-        &self.refusals
-    }
+/// Returns the sockets that have had a datagram refused since the agent's last duty cycle.
+#[inline]
+pub fn refused_sockets(mail: &CompletionQueue) -> &[Socket] {
+    &mail.refusals
 }
 
 /// A received datagram.

@@ -189,7 +189,7 @@ pub(crate) fn pages_outside(keep: &Range<u64>, len: u64) -> impl Iterator<Item =
 }
 
 impl FileOps {
-    pub(crate) fn of(agent: AgentId) -> Self {
+    pub(crate) fn new(agent: AgentId) -> Self {
         Self {
             tickets: Tickets::of(agent, Lane::Files),
             files: Slots::new("an agent's file table", FILES_PER_AGENT),

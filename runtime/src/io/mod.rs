@@ -3,8 +3,8 @@
 //!
 //! ```text
 //!   duty cycle               thread's backend                    later duty cycles
-//!   net.send(..)     ┐                                         ┌ mail.datagrams()
-//!   files.write(..)  ├ queued ─► submit: io_uring_enter, ─► ...┤ mail.drain()
+//!   socket.send(..)  ┐                                         ┌ completions::datagrams
+//!   files.write(..)  ├ queued ─► submit: io_uring_enter, ─► ...┤ completions::drain
 //!   blocking_ops.ask ┘           system calls or simulation    └
 //! ```
 //!
@@ -18,7 +18,7 @@ pub mod blocking;
 pub(crate) mod burst;
 mod busy_poll;
 mod choose;
-pub(crate) mod completions;
+pub mod completions;
 mod file_call;
 pub(crate) mod files;
 mod flushes;
@@ -39,21 +39,21 @@ pub(crate) mod watches;
 pub use backend::{Asking, Backend, IoWork};
 pub use blocking::{BlockingOp, BlockingOpCounter, BlockingOps, BlockingWorker, Entry, Opening};
 pub use choose::{BackendChoice, Backends};
-pub use completions::{Completion, CompletionQueue, Completions, Datagram, Outcome, Run};
+pub use completions::{Completion, CompletionQueue, Datagram, Outcome, Run};
 pub use files::{Durability, File, FileAccess, FileOps, FileToken};
 pub use flushes::FsyncWorker;
-pub use net::{NetOut, UdpOps};
+pub use net::NetOut;
 pub(crate) use probes::data_ranges::ranges_with_data;
-pub use probes::interfaces::InterfaceAddress;
-pub use probes::interfaces::list as list_interfaces;
-pub use probes::process_watch::ProcessWatch;
-pub use probes::route::{interface_mtu, route_mtu};
-pub use probes::socket_buffers::granted_buffers;
-pub use probes::statx::creation_time_ns;
+pub use probes::{
+    interfaces::{InterfaceAddress, list as list_interfaces},
+    process_watch::ProcessWatch,
+    route::{interface_mtu, route_mtu},
+    socket_buffers::granted_buffers,
+    statx::creation_time_ns,
+};
 pub use queues::{IoQueues, Wake};
 pub use secrets::{OsSecrets, SecretSource};
-pub use setup::whole_file;
-pub use setup::{Disk, MemoryDisk, OsDisk};
+pub use setup::{Disk, MemoryDisk, OsDisk, whole_file};
 pub use socket::{Interest, IoFailure, Multicast, Socket, SocketOptions, SocketToken};
 pub(crate) use ticket::{AgentId, Lane, Tickets};
 pub use ticket::{Full, Ticket, is_network_ticket, ticket_key};

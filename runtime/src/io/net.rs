@@ -71,7 +71,7 @@ pub(crate) enum Payload {
 }
 
 impl NetOut {
-    pub(crate) fn of(agent: AgentId) -> Self {
+    pub(crate) fn new(agent: AgentId) -> Self {
         Self {
             tickets: Tickets::of(agent, Lane::Net),
             sockets: Slots::new("an agent's socket table", SOCKETS_PER_AGENT),
@@ -161,13 +161,21 @@ impl NetOut {
 
 /// The operations on UDP sockets, which only Taranis's own agents use. The backend performs the sends
 /// with `MSG_DONTWAIT`, in order per socket. Each ticket is returned in exactly one completion.
-pub trait UdpOps {
+impl Socket {
     /// Transfers a bound socket to this thread's backend, and returns its handle.
     ///
     /// # Errors
     /// [`Full`] if the agent already holds `SOCKETS_PER_AGENT` sockets. The socket is then
     /// closed.
-    fn adopt(&mut self, token: SocketToken, interest: Interest) -> Result<Socket, Full>;
+    pub fn adopt(net: &mut NetOut, token: SocketToken, interest: Interest) -> Result<Self, Full> {
+        let socket = net.reserve()?;
+        net.staged.push(NetOp::Adopt {
+            socket,
+            token,
+            interest,
+        });
+        Ok(socket)
+    }
 
     /// Queues a send of the span's bytes as one datagram. The span keeps its region alive until the
     /// completion.
@@ -176,8 +184,15 @@ pub trait UdpOps {
     /// [`Full`] if `SENDS_PER_TURN` sends are already queued in this duty cycle.
     ///
     /// # Panics
-    /// Panics if `socket` has been released. Only this agent's own handles are valid.
-    fn send(&mut self, socket: Socket, span: Span, to: Option<SocketAddr>) -> Result<Ticket, Full>;
+    /// Panics if the socket has been released. Only this agent's own handles are valid.
+    pub fn send(
+        self,
+        net: &mut NetOut,
+        span: Span,
+        to: Option<SocketAddr>,
+    ) -> Result<Ticket, Full> {
+        net.stage(self, Payload::Span(span), None, to)
+    }
 
     /// Queues a send of the span's bytes as datagrams of `segment` bytes each (`UDP_SEGMENT`). The
     /// last one may be shorter.
@@ -187,62 +202,9 @@ pub trait UdpOps {
     ///
     /// # Panics
     /// As [`Self::send`], and if the span is not 1 to 64 segments long.
-    fn send_segments(
-        &mut self,
-        socket: Socket,
-        span: Span,
-        segment: u16,
-        to: Option<SocketAddr>,
-    ) -> Result<Ticket, Full>;
-
-    /// Copies a small frame, such as a status message, NAK or setup frame, and queues it as one
-    /// datagram.
-    ///
-    /// # Errors
-    /// As [`Self::send`].
-    ///
-    /// # Panics
-    /// As [`Self::send`], and if the frame is longer than `SMALL_SEND_BYTES`.
-    fn send_copy(
-        &mut self,
-        socket: Socket,
-        frame: &[u8],
-        to: Option<SocketAddr>,
-    ) -> Result<Ticket, Full>;
-
-    /// Closes a socket. The completion arrives once none of its operations is in flight and its
-    /// port is free.
-    ///
-    /// # Panics
-    /// Panics if `socket` has already been released.
-    fn release(&mut self, socket: Socket) -> Ticket;
-
-    /// Returns how many more sends can be queued in this duty cycle.
-    fn remaining(&self) -> usize;
-
-    /// Calls `visit` for each datagram queued in this duty cycle, with as many of its first bytes
-    /// as fit into `head`, its full length, and its destination (`None` on a connected socket).
-    fn peek_staged(&self, head: &mut [u8], visit: impl FnMut(&[u8], usize, Option<SocketAddr>));
-}
-
-impl UdpOps for NetOut {
-    fn adopt(&mut self, token: SocketToken, interest: Interest) -> Result<Socket, Full> {
-        let socket = self.reserve()?;
-        self.staged.push(NetOp::Adopt {
-            socket,
-            token,
-            interest,
-        });
-        Ok(socket)
-    }
-
-    fn send(&mut self, socket: Socket, span: Span, to: Option<SocketAddr>) -> Result<Ticket, Full> {
-        self.stage(socket, Payload::Span(span), None, to)
-    }
-
-    fn send_segments(
-        &mut self,
-        socket: Socket,
+    pub fn send_segments(
+        self,
+        net: &mut NetOut,
         span: Span,
         segment: u16,
         to: Option<SocketAddr>,
@@ -252,60 +214,79 @@ impl UdpOps for NetOut {
             (1..=64).contains(&segments),
             "{segments} segments in one send; 1 to 64 are allowed"
         );
-        self.stage(socket, Payload::Span(span), Some(segment), to)
+        net.stage(self, Payload::Span(span), Some(segment), to)
     }
 
-    fn send_copy(
-        &mut self,
-        socket: Socket,
+    /// Copies a small frame, such as a status message, NAK or setup frame, and queues it as one
+    /// datagram.
+    ///
+    /// # Errors
+    /// As [`Self::send`].
+    ///
+    /// # Panics
+    /// As [`Self::send`], and if the frame is longer than `SMALL_SEND_BYTES`.
+    pub fn send_copy(
+        self,
+        net: &mut NetOut,
         frame: &[u8],
         to: Option<SocketAddr>,
     ) -> Result<Ticket, Full> {
-        let (at, len) = (self.small.len(), frame.len());
+        let (at, len) = (net.small.len(), frame.len());
         assert!(
             len <= SMALL_SEND_BYTES,
             "{len} bytes; at most {SMALL_SEND_BYTES} are copied"
         );
-        self.room()?;
-        self.small.extend_from_slice(frame);
-        self.stage(socket, Payload::Small { at, len }, None, to)
+        net.room()?;
+        net.small.extend_from_slice(frame);
+        net.stage(self, Payload::Small { at, len }, None, to)
     }
 
-    fn release(&mut self, socket: Socket) -> Ticket {
-        self.must_hold(socket);
-        self.sockets.give_back(socket.slot);
-        let ticket = self.tickets.issue();
-        self.staged.push(NetOp::Release { ticket, socket });
+    /// Closes a socket. The completion arrives once none of its operations is in flight and its
+    /// port is free.
+    ///
+    /// # Panics
+    /// Panics if the socket has already been released.
+    pub fn release(self, net: &mut NetOut) -> Ticket {
+        net.must_hold(self);
+        net.sockets.give_back(self.slot);
+        let ticket = net.tickets.issue();
+        net.staged.push(NetOp::Release {
+            ticket,
+            socket: self,
+        });
         ticket
     }
+}
 
-    #[inline]
-    fn remaining(&self) -> usize {
-        SENDS_PER_TURN - self.sends
-    }
+/// Returns how many more sends can be queued in this duty cycle.
+#[inline]
+pub fn remaining_sends(net: &NetOut) -> usize {
+    SENDS_PER_TURN - net.sends
+}
 
-    fn peek_staged(
-        &self,
-        head: &mut [u8],
-        mut visit: impl FnMut(&[u8], usize, Option<SocketAddr>),
-    ) {
-        let most = head.len();
-        for operation in &self.staged {
-            let NetOp::Send(send) = operation else {
-                continue;
-            };
-            match &send.payload {
-                Payload::Small { at, len } => {
-                    visit(&self.small[*at..][..most.min(*len)], *len, send.to);
-                }
-                Payload::Span(span) => {
-                    let segment = send.segment.map_or_else(|| span.len(), usize::from).max(1);
-                    for at in (0..span.len()).step_by(segment) {
-                        let len = segment.min(span.len() - at);
-                        let head = &mut head[..most.min(len)];
-                        if span.region().read(span.offset() + at, head).is_ok() {
-                            visit(head, len, send.to);
-                        }
+/// Calls `visit` for each datagram queued in this duty cycle, with as many of its first bytes
+/// as fit into `head`, its full length, and its destination (`None` on a connected socket).
+pub fn peek_staged(
+    net: &NetOut,
+    head: &mut [u8],
+    mut visit: impl FnMut(&[u8], usize, Option<SocketAddr>),
+) {
+    let most = head.len();
+    for operation in &net.staged {
+        let NetOp::Send(send) = operation else {
+            continue;
+        };
+        match &send.payload {
+            Payload::Small { at, len } => {
+                visit(&net.small[*at..][..most.min(*len)], *len, send.to);
+            }
+            Payload::Span(span) => {
+                let segment = send.segment.map_or_else(|| span.len(), usize::from).max(1);
+                for at in (0..span.len()).step_by(segment) {
+                    let len = segment.min(span.len() - at);
+                    let head = &mut head[..most.min(len)];
+                    if span.region().read(span.offset() + at, head).is_ok() {
+                        visit(head, len, send.to);
                     }
                 }
             }

@@ -60,7 +60,7 @@ impl SocketToken {
     }
 
     /// Enables kernel receive timestamps (`SO_TIMESTAMPNS`) once the socket is adopted. The agent
-    /// reads them with [`Completions::timed_runs`](super::Completions::timed_runs).
+    /// reads them with [`timed_runs`](super::completions::timed_runs).
     pub fn time_arrivals(&mut self) {
         self.times_arrivals = true;
     }
@@ -102,7 +102,7 @@ impl SocketToken {
         }
     }
 
-    /// Makes a socket that receives report refusals to [`refused_sockets`](super::Completions::refused_sockets), also if it is not connected.
+    /// Makes a socket that receives report refusals to [`refused_sockets`](super::completions::refused_sockets), also if it is not connected.
     /// A send may fail with `ECONNREFUSED` instead.
     ///
     /// # Errors

@@ -92,8 +92,8 @@ impl HeldQueues {
     pub fn new() -> Self {
         let agent = AgentId::default();
         Self {
-            files: FileOps::of(agent),
-            blocking_ops: BlockingOps::of(agent),
+            files: FileOps::new(agent),
+            blocking_ops: BlockingOps::new(agent),
         }
     }
 
@@ -203,7 +203,7 @@ impl HeldNet {
     /// Creates an empty queue.
     pub fn new() -> Self {
         Self {
-            net: NetOut::of(AgentId::default()),
+            net: NetOut::new(AgentId::default()),
         }
     }
 

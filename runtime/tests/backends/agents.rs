@@ -8,10 +8,10 @@ use std::{
 use crossbeam_channel::{Receiver, Sender, bounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     io::{
-        BlockingOp, Completions as _, Durability, FileAccess, Interest, Opening, Outcome, Socket,
-        SocketOptions, Ticket, UdpOps as _,
+        BlockingOp, BlockingOps, Durability, FileAccess, FileOps, Interest, Opening, Outcome,
+        Socket, SocketOptions, Ticket, completions,
     },
     mem::Region,
 };
@@ -55,18 +55,18 @@ impl Datagrams {
     }
 
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) {
-        for datagram in cycle.mail.datagrams() {
+        for datagram in completions::datagrams(cycle.mail) {
             assert_eq!(datagram.socket, self.sockets[1].0);
             assert_eq!(datagram.from, self.sockets[0].1);
             let number = datagram.bytes.try_into().expect("four bytes");
             self.arrived.push(u32::from_le_bytes(number));
         }
-        for completion in cycle.mail.drain() {
+        for completion in completions::drain(cycle.mail) {
             match completion.outcome {
                 Outcome::Socket(token) => {
                     assert!(self.tickets.contains(&completion.ticket));
                     let address = token.local_address();
-                    let socket = cycle.net.adopt(token, Interest::Receive).expect("room");
+                    let socket = Socket::adopt(cycle.net, token, Interest::Receive).expect("room");
                     self.sockets.push((socket, address));
                     self.report
                         .send(AgentEvent::Bound(address))
@@ -94,8 +94,11 @@ impl Agent for Datagrams {
                 local,
                 options: SocketOptions::UNICAST,
             };
-            self.tickets
-                .push(cycle.blocking_ops().ask(blocking_op).map_err(Fault::stop)?);
+            self.tickets.push(
+                BlockingOps::of(cycle)
+                    .ask(blocking_op)
+                    .map_err(Fault::stop)?,
+            );
         }
         Ok(())
     }
@@ -115,11 +118,10 @@ impl Agent for Datagrams {
                 let at = (self.staged % 512) as usize * 4;
                 self.region.write(at, &bytes).expect("inside");
                 let span = self.region.span(at, 4).expect("inside");
-                cycle.net.send(socket, span, to).map_err(Fault::stop)?;
+                socket.send(cycle.net, span, to).map_err(Fault::stop)?;
             } else {
-                cycle
-                    .net
-                    .send_copy(socket, &bytes, to)
+                socket
+                    .send_copy(cycle.net, &bytes, to)
                     .map_err(Fault::stop)?;
             }
             self.staged += 1;
@@ -193,12 +195,11 @@ impl Writer {
     fn on(&mut self, outcome: Outcome, cycle: &mut Cycle<'_>) -> Result<Option<WorkStatus>, Fault> {
         match (&mut self.state, outcome) {
             (Step::Opening, Outcome::File(token)) => {
-                let file = cycle.files().adopt(token).expect("room");
+                let file = FileOps::of(cycle).adopt(token).expect("room");
                 for page in 0..self.pages {
                     let span = self.source.span(page * PAGE, PAGE).expect("inside");
                     let at = (page * PAGE) as u64;
-                    cycle
-                        .files()
+                    FileOps::of(cycle)
                         .write(file, span, at, Durability::Taken)
                         .map_err(Fault::stop)?;
                 }
@@ -211,18 +212,20 @@ impl Writer {
                 *left -= 1;
                 if *left == 0 {
                     let file = *file;
-                    cycle.files().sync(file).map_err(Fault::stop)?;
+                    FileOps::of(cycle).sync(file).map_err(Fault::stop)?;
                     self.state = Step::Syncing { file };
                 }
             }
             (Step::Syncing { file }, Outcome::Done) => {
                 let file = *file;
                 let span = self.target.span(0, self.pages * PAGE).expect("inside");
-                cycle.files().read(file, span, 0).map_err(Fault::stop)?;
+                FileOps::of(cycle)
+                    .read(file, span, 0)
+                    .map_err(Fault::stop)?;
                 self.state = Step::Reading { file };
             }
             (Step::Reading { file }, Outcome::Moved(bytes)) => {
-                cycle.files().release(*file);
+                FileOps::of(cycle).release(*file);
                 let (mut wrote, mut read) = (vec![0; bytes], vec![0; bytes]);
                 self.source.read(0, &mut wrote).expect("inside");
                 self.target.read(0, &mut read).expect("inside");
@@ -258,12 +261,16 @@ impl Agent for Writer {
             access: self.access,
             opening,
         };
-        cycle.blocking_ops().ask(blocking_op).map_err(Fault::stop)?;
+        BlockingOps::of(cycle)
+            .ask(blocking_op)
+            .map_err(Fault::stop)?;
         Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let outcomes: Vec<_> = cycle.mail.drain().map(|done| done.outcome).collect();
+        let outcomes: Vec<_> = completions::drain(cycle.mail)
+            .map(|done| done.outcome)
+            .collect();
         let work = outcomes.len();
         for outcome in outcomes {
             if let Some(turn) = self.on(outcome, cycle)? {

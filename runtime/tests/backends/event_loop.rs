@@ -14,13 +14,13 @@ use std::{
 use crossbeam_channel::{Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _, Rng},
+    cycle::{Cycle, Rng},
     halt::halt_with_wakers,
     invoker::{CycleStatus, Invoker},
-    io::{BlockingOp, Completions as _, Interest, Outcome, SocketOptions, UdpOps as _},
+    io::{BlockingOp, BlockingOps, Interest, Outcome, Socket, SocketOptions, completions},
     mem::{RegionMapper, Word64},
     testing::{FreshDir, TIMEOUT, until},
-    wakers::{Listener, RemoteWaker, Wakers},
+    wakers::{Listener, RemoteWaker, WakerRegistry, Wakers},
 };
 
 use crate::conformance::Make;
@@ -47,22 +47,23 @@ impl Agent for Counting {
     }
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
-        cycle.waker_registry().expect_strangers(false);
+        WakerRegistry::of(cycle).expect_strangers(false);
         cycle.net.watch(self.stream.clone());
         for _ in 0..self.sockets {
             let (local, options) = ((Ipv4Addr::LOCALHOST, 0).into(), SocketOptions::UNICAST);
             let bind = BlockingOp::Bind { local, options };
-            cycle.blocking_ops().ask(bind).unwrap();
+            BlockingOps::of(cycle).ask(bind).unwrap();
         }
         Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let mut work = cycle.mail.datagrams().count() + self.shared.input.fetch_set(0) as usize;
-        for completion in cycle.mail.drain() {
+        let mut work =
+            completions::datagrams(cycle.mail).count() + self.shared.input.fetch_set(0) as usize;
+        for completion in completions::drain(cycle.mail) {
             if let Outcome::Socket(token) = completion.outcome {
                 self.bound.send(token.local_address()).unwrap();
-                cycle.net.adopt(token, Interest::Receive).unwrap();
+                Socket::adopt(cycle.net, token, Interest::Receive).unwrap();
             } else {
                 work += (&*self.stream).read(&mut [0; 64]).unwrap_or(0);
             }

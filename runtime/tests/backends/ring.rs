@@ -9,10 +9,9 @@ use std::{
 
 use io_uring::{EnterFlags, IoUring};
 use taranis_runtime::{
-    cycle::CycleIo as _,
     invoker::BackendMaker,
     io::{
-        BlockingOpCounter, Durability, FileAccess, Interest, Opening, UdpOps as _,
+        BlockingOpCounter, Durability, FileAccess, FileOps, Interest, Opening,
         uring::{DormantRing, RingBackend, RingSizes},
     },
     mem::{Region, RegionMapper},
@@ -124,7 +123,7 @@ fn a_few_single_datagrams_bypass_the_ring() {
     for (count, through_ring) in [(1, 0), (4, 0), (5, 5)] {
         let before = seats.work();
         let tickets = seats.turn(0, move |cycle| {
-            let mut send = |_| cycle.net.send_copy(from, b"few", Some(to)).unwrap();
+            let mut send = |_| from.send_copy(cycle.net, b"few", Some(to)).unwrap();
             (0..count).map(&mut send).collect::<Vec<_>>()
         });
         for ticket in tickets {
@@ -151,7 +150,7 @@ fn no_socket_starves_when_more_are_busy_than_a_duty_cycle_can_serve() {
         let addresses = addresses.clone();
         seats.turn(0, move |cycle| {
             for to in addresses {
-                cycle.net.send_copy(from, b"busy", Some(to)).unwrap();
+                from.send_copy(cycle.net, b"busy", Some(to)).unwrap();
             }
         });
     }
@@ -173,7 +172,7 @@ fn a_failed_send_does_not_cause_all_later_sends_to_be_resubmitted() {
     let nowhere = "127.0.0.1:0".parse().unwrap();
     let before = seats.work().ring_entries;
     let tickets = seats.turn(0, move |cycle| {
-        let mut send = |_| cycle.net.send_copy(from, b"lost", Some(nowhere)).unwrap();
+        let mut send = |_| from.send_copy(cycle.net, b"lost", Some(nowhere)).unwrap();
         (0..SENDS).map(&mut send).collect::<Vec<_>>()
     });
     for ticket in tickets {
@@ -274,12 +273,10 @@ fn no_kernel_worker_starts_whatever_is_done() {
         let mut tickets = Vec::new();
         for page in 0..16 {
             let span = region.span(page * PAGE, PAGE).unwrap();
-            tickets.push(cycle.net.send(from, span.clone(), Some(to)).unwrap());
+            tickets.push(from.send(cycle.net, span.clone(), Some(to)).unwrap());
             for file in &files[..if page < 4 { 4 } else { 1 }] {
                 let at = 2 * (page * PAGE) as u64;
-                let write = cycle
-                    .files()
-                    .write(*file, span.clone(), at, Durability::OnDisk);
+                let write = FileOps::of(cycle).write(*file, span.clone(), at, Durability::OnDisk);
                 tickets.push(write.unwrap());
             }
         }
@@ -292,10 +289,10 @@ fn no_kernel_worker_starts_whatever_is_done() {
     let tickets = seats.turn(0, move |cycle| {
         let reads = files.map(|file| {
             let span = region.span(0, 7 * PAGE).unwrap();
-            cycle.files().read(file, span, 0).unwrap()
+            FileOps::of(cycle).read(file, span, 0).unwrap()
         });
         for file in files {
-            cycle.files().sync(file).unwrap();
+            FileOps::of(cycle).sync(file).unwrap();
         }
         reads
     });

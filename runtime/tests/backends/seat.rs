@@ -5,12 +5,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _, Rng},
+    cycle::{Cycle, Rng},
     halt::Halt,
     invoker::{BackendMaker, CycleStatus, Invoker},
     io::{
-        BlockingOp, Completions as _, File, FileAccess, FileToken, Interest, IoFailure, IoWork,
-        Opening, Outcome, Socket, SocketOptions, Ticket, UdpOps as _,
+        BlockingOp, BlockingOps, File, FileAccess, FileOps, FileToken, Interest, IoFailure, IoWork,
+        Opening, Outcome, Socket, SocketOptions, Ticket, completions,
     },
 };
 
@@ -190,7 +190,9 @@ impl ScriptedAgents {
     }
 
     pub(crate) fn ask(&mut self, seat: usize, blocking_op: BlockingOp) -> Outcome {
-        let ticket = self.turn(seat, |cycle| cycle.blocking_ops().ask(blocking_op).unwrap());
+        let ticket = self.turn(seat, |cycle| {
+            BlockingOps::of(cycle).ask(blocking_op).unwrap()
+        });
         self.outcome(seat, ticket)
     }
 
@@ -218,7 +220,8 @@ impl ScriptedAgents {
         match self.ask(seat, BlockingOp::Bind { local, options }) {
             Outcome::Socket(token) => {
                 let address = token.local_address();
-                let socket = self.turn(seat, move |cycle| cycle.net.adopt(token, interest));
+                let socket =
+                    self.turn(seat, move |cycle| Socket::adopt(cycle.net, token, interest));
                 Ok((socket.unwrap(), address))
             }
             Outcome::Failed(failure) => Err(failure),
@@ -235,7 +238,7 @@ impl ScriptedAgents {
         opening: Opening,
     ) -> File {
         let token = self.token(seat, path, access, opening);
-        self.turn(seat, |cycle| cycle.files().adopt(token).unwrap())
+        self.turn(seat, |cycle| FileOps::of(cycle).adopt(token).unwrap())
     }
 
     /// Opens a file, but does not register it with the agent for I/O.
@@ -270,7 +273,7 @@ impl Agent for ScriptedAgent {
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        for datagram in cycle.mail.datagrams() {
+        for datagram in completions::datagrams(cycle.mail) {
             let arrived = ReceivedDatagram {
                 socket: datagram.socket,
                 from: datagram.from,
@@ -278,10 +281,10 @@ impl Agent for ScriptedAgent {
             };
             self.report.send(AgentEvent::Datagram(arrived)).unwrap();
         }
-        for socket in cycle.mail.refused_sockets() {
+        for socket in completions::refused_sockets(cycle.mail) {
             self.report.send(AgentEvent::Refusal(*socket)).unwrap();
         }
-        for done in cycle.mail.drain() {
+        for done in completions::drain(cycle.mail) {
             let seen = AgentEvent::Completion(done.ticket, done.outcome);
             self.report.send(seen).unwrap();
         }

@@ -13,13 +13,13 @@ use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
-    cycle::{Cycle, CycleIo as _, Queues, Rng},
+    cycle::{Cycle, Queues, Rng},
     halt::{Halt, HaltReason},
     idle::IdleStrategy,
     invoker::{BackendMaker, Invoker},
     io::{
-        BlockingOp, BlockingWorker, Completions as _, FileAccess, Interest, Opening, Outcome,
-        SocketOptions, UdpOps as _, plain::PlainBackend,
+        BlockingOp, BlockingOps, BlockingWorker, FileAccess, Interest, Opening, Outcome, Socket,
+        SocketOptions, completions, plain::PlainBackend,
     },
     mem::RegionMapper,
     pin::{Core, allowed_cores, pin_current_thread, present_cores},
@@ -403,8 +403,7 @@ impl Agent for PanickingAgent {
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         let (local, options) = ((Ipv4Addr::LOCALHOST, 0).into(), SocketOptions::UNICAST);
-        cycle
-            .blocking_ops()
+        BlockingOps::of(cycle)
             .ask(BlockingOp::Bind { local, options })
             .unwrap();
         let file = BlockingOp::OpenFile {
@@ -412,7 +411,7 @@ impl Agent for PanickingAgent {
             access: FileAccess::Buffered,
             opening: Opening::OrEmpty,
         };
-        cycle.blocking_ops().ask(file).unwrap();
+        BlockingOps::of(cycle).ask(file).unwrap();
         Ok(())
     }
 
@@ -420,12 +419,12 @@ impl Agent for PanickingAgent {
         assert!(self.holds < 2, "planned");
         let Queues {
             mail, net, files, ..
-        } = cycle.queues();
-        for done in mail.drain() {
+        } = Queues::of(cycle);
+        for done in completions::drain(mail) {
             match done.outcome {
                 Outcome::Socket(token) => {
                     self.report.send(token.local_address()).unwrap();
-                    net.adopt(token, Interest::Receive).unwrap();
+                    Socket::adopt(net, token, Interest::Receive).unwrap();
                 }
                 Outcome::File(token) => {
                     files.adopt(token).unwrap();
@@ -554,10 +553,11 @@ impl Agent for RequestingAgent {
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        self.report.send(cycle.mail.drain().count()).unwrap();
+        self.report
+            .send(completions::drain(cycle.mail).count())
+            .unwrap();
         let path = PathBuf::from("/nowhere/to/be/found");
-        cycle
-            .blocking_ops()
+        BlockingOps::of(cycle)
             .ask(BlockingOp::OpenShared { path })
             .unwrap();
         Ok(WorkStatus::Worked(1))

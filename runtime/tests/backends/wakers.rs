@@ -6,17 +6,15 @@ use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     clock::Now,
-    cycle::{Cycle, CycleIo as _, Rng},
+    cycle::{Cycle, Rng},
     halt::{Halt, halt_with_wakers},
     idle::IdleStrategy,
     invoker::{CycleStatus, Invoker},
-    io::{
-        BlockingOp, Completions as _, Interest, IoWork, Outcome, Socket, SocketOptions, UdpOps as _,
-    },
+    io::{BlockingOp, BlockingOps, Interest, IoWork, Outcome, Socket, SocketOptions, completions},
     mem::{RegionMapper, Word32},
     runner::{Runners, ThreadPlan},
     testing::FreshDir,
-    wakers::{RemoteWaker, Wakers},
+    wakers::{RemoteWaker, WakerRegistry, Wakers},
 };
 
 use crate::conformance::Make;
@@ -194,29 +192,30 @@ impl Agent for Echo {
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         let (local, options) = ((Ipv4Addr::LOCALHOST, 0).into(), SocketOptions::UNICAST);
-        cycle
-            .blocking_ops()
+        BlockingOps::of(cycle)
             .ask(BlockingOp::Bind { local, options })
             .unwrap();
         Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        for done in cycle.mail.drain() {
+        for done in completions::drain(cycle.mail) {
             if let Outcome::Socket(token) = done.outcome {
                 self.report.send(token.local_address()).unwrap();
-                self.socket = Some(cycle.net.adopt(token, Interest::Receive).unwrap());
+                self.socket = Some(Socket::adopt(cycle.net, token, Interest::Receive).unwrap());
             }
         }
         let Some(socket) = self.socket else {
             return Ok(WorkStatus::Worked(0));
         };
-        let back = cycle.mail.datagrams().map(|datagram| datagram.from).last();
+        let back = completions::datagrams(cycle.mail)
+            .map(|datagram| datagram.from)
+            .last();
         self.came += usize::from(back.is_some());
         let Some(to) = back.or_else(|| self.serves.take()) else {
             return Ok(WorkStatus::Worked(0));
         };
-        cycle.net.send_copy(socket, b"ball", Some(to)).unwrap();
+        socket.send_copy(cycle.net, b"ball", Some(to)).unwrap();
         Ok(match self.came {
             DATAGRAMS => WorkStatus::Finished,
             _ => WorkStatus::Worked(1),
@@ -265,7 +264,7 @@ impl Agent for Idler {
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        cycle.waker_registry().expect_strangers(false);
+        WakerRegistry::of(cycle).expect_strangers(false);
         let now_ns = cycle.now.mono_ns;
         let until_ns = *self.until_ns.get_or_insert(now_ns + self.for_ns);
         self.turns += 1;

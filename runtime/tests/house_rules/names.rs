@@ -59,23 +59,32 @@ fn private_names_use_the_words_of_the_field() {
     }
 }
 
-/// The most items that the libraries may declare as `pub`. Lower it when you remove some.
-const PUBLIC_ITEMS_MAX: usize = 2_797;
+/// The most items that the libraries may declare as `pub`, with the methods of public traits. Lower
+/// it when you remove some.
+const PUBLIC_ITEMS_MAX: usize = 2_940;
 
-#[test]
-fn the_number_of_public_items_grows_only_on_purpose() {
+fn public_items(text: &str) -> usize {
     let kinds = [
         "fn", "const", "struct", "enum", "trait", "type", "static", "unsafe",
     ];
+    let mut is_in_trait = false;
     let is_item = |line: &&str| {
+        let is_end = line.ends_with('}') && !line.starts_with(' ');
+        is_in_trait = (is_in_trait || line.starts_with("pub trait ")) && !is_end;
         let rest = line.trim_start().strip_prefix("pub ");
         rest.is_some_and(|rest| kinds.contains(&rest.split(' ').next().unwrap()))
+            || is_in_trait && line.starts_with("    fn ")
     };
+    text.lines().filter(is_item).count()
+}
+
+#[test]
+fn the_number_of_public_items_grows_only_on_purpose() {
+    let text = "pub trait A {\n    fn a();\n}\npub trait B {}\nimpl A for C {\n    fn a() {}\n}";
+    assert_eq!(public_items(text), 3);
     let all = CRATES.into_iter().flat_map(sources);
     let libraries = all.filter(|(name, _)| name.contains("/src/") && !name.contains("/bin/"));
-    let count: usize = libraries
-        .map(|(_, text)| text.lines().filter(is_item).count())
-        .sum();
+    let count: usize = libraries.map(|(_, text)| public_items(&text)).sum();
     assert!(
         count <= PUBLIC_ITEMS_MAX,
         "there are {count} public items; raise PUBLIC_ITEMS_MAX only if users need the new ones"

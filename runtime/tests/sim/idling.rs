@@ -4,8 +4,8 @@
 use crossbeam_channel::{Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, WorkStatus},
-    cycle::{CycleIo as _, Stopping},
-    io::{Completions as _, Interest, Outcome, UdpOps as _},
+    cycle::Stopping,
+    io::{BlockingOps, Interest, Outcome, Socket, completions},
     mem::Word32,
     sim::{Act, Delay, ProcessId, Settings, SimAction, Simulation},
 };
@@ -44,14 +44,14 @@ fn receiver(tx: Sender<u8>) -> Box<dyn Agent> {
     let mut is_submitted = false;
     Script::agent(move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
-            cycle.blocking_ops().ask(bind(at(1, 7))).unwrap();
+            BlockingOps::of(cycle).ask(bind(at(1, 7))).unwrap();
         }
-        for completion in cycle.mail.drain() {
+        for completion in completions::drain(cycle.mail) {
             if let Outcome::Socket(token) = completion.outcome {
-                cycle.net.adopt(token, Interest::Receive).unwrap();
+                Socket::adopt(cycle.net, token, Interest::Receive).unwrap();
             }
         }
-        for datagram in cycle.mail.datagrams() {
+        for datagram in completions::datagrams(cycle.mail) {
             tx.send(datagram.bytes[0]).unwrap();
         }
         Ok(WorkStatus::Worked(0))
@@ -63,15 +63,15 @@ fn ticker() -> Box<dyn Agent> {
     let (mut is_submitted, mut socket, mut next_ns) = (false, None, 0);
     Script::agent(move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
-            cycle.blocking_ops().ask(bind(at(2, 7))).unwrap();
+            BlockingOps::of(cycle).ask(bind(at(2, 7))).unwrap();
         }
-        for completion in cycle.mail.drain() {
+        for completion in completions::drain(cycle.mail) {
             if let Outcome::Socket(token) = completion.outcome {
-                socket = Some(cycle.net.adopt(token, Interest::SendOnly).unwrap());
+                socket = Some(Socket::adopt(cycle.net, token, Interest::SendOnly).unwrap());
             }
         }
         if let (Some(socket), true) = (socket, cycle.now.mono_ns >= next_ns) {
-            cycle.net.send_copy(socket, &[1], Some(at(1, 7))).unwrap();
+            socket.send_copy(cycle.net, &[1], Some(at(1, 7))).unwrap();
             next_ns = cycle.now.mono_ns + 1_000_000;
         }
         cycle.wake.at(next_ns);

@@ -6,10 +6,10 @@ use std::{collections::BTreeSet, path::Path};
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _, Queues},
+    cycle::{Cycle, Queues},
     io::{
-        BlockingOp, Completions as _, Durability, FileAccess, Interest, Opening, Outcome,
-        UdpOps as _,
+        BlockingOp, BlockingOps, Durability, FileAccess, Interest, Opening, Outcome, Socket,
+        completions,
     },
     mem::Region,
     sim::{Act, HostId, ProcessId, Settings, Simulation},
@@ -120,9 +120,9 @@ fn sync_directory(simulation: &mut Simulation, host: HostId) {
         let mut is_submitted = false;
         move |cycle| {
             if !std::mem::replace(&mut is_submitted, true) {
-                cycle.blocking_ops().ask(open("/data/other", 0)).unwrap();
+                BlockingOps::of(cycle).ask(open("/data/other", 0)).unwrap();
             }
-            let done = cycle.mail.drain().count() > 0;
+            let done = completions::drain(cycle.mail).count() > 0;
             Ok(if done {
                 WorkStatus::Finished
             } else {
@@ -216,13 +216,12 @@ fn write_once(
     let mut is_submitted = false;
     move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
-            cycle
-                .blocking_ops()
+            BlockingOps::of(cycle)
                 .ask(open("/file", WRITE_LENGTH as u64))
                 .map_err(Fault::stop)?;
         }
-        let Queues { mail, files, .. } = cycle.queues();
-        for completion in mail.drain() {
+        let Queues { mail, files, .. } = Queues::of(cycle);
+        for completion in completions::drain(mail) {
             if let Outcome::File(token) = completion.outcome {
                 let file = files.adopt(token).map_err(Fault::stop)?;
                 let span = region.span(0, WRITE_LENGTH).unwrap();
@@ -316,20 +315,16 @@ fn receive_all(tx: Sender<u8>) -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatu
     let mut is_submitted = false;
     move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
-            cycle
-                .blocking_ops()
+            BlockingOps::of(cycle)
                 .ask(bind(at(2, 7)))
                 .map_err(Fault::stop)?;
         }
-        for completion in cycle.mail.drain() {
+        for completion in completions::drain(cycle.mail) {
             if let Outcome::Socket(token) = completion.outcome {
-                cycle
-                    .net
-                    .adopt(token, Interest::Receive)
-                    .map_err(Fault::stop)?;
+                Socket::adopt(cycle.net, token, Interest::Receive).map_err(Fault::stop)?;
             }
         }
-        for datagram in cycle.mail.datagrams() {
+        for datagram in completions::datagrams(cycle.mail) {
             tx.send(datagram.bytes[0]).unwrap();
         }
         Ok(WorkStatus::Worked(0))
@@ -340,19 +335,16 @@ fn send_four() -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatus, Fault> + Send
     let mut is_submitted = false;
     move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
-            cycle
-                .blocking_ops()
+            BlockingOps::of(cycle)
                 .ask(bind(at(1, 7)))
                 .map_err(Fault::stop)?;
         }
-        for completion in cycle.mail.drain() {
+        for completion in completions::drain(cycle.mail) {
             if let Outcome::Socket(token) = completion.outcome {
-                let socket = cycle
-                    .net
-                    .adopt(token, Interest::Receive)
-                    .map_err(Fault::stop)?;
+                let socket =
+                    Socket::adopt(cycle.net, token, Interest::Receive).map_err(Fault::stop)?;
                 for number in 0..4 {
-                    let sent = cycle.net.send_copy(socket, &[number], Some(at(2, 7)));
+                    let sent = socket.send_copy(cycle.net, &[number], Some(at(2, 7)));
                     sent.map_err(Fault::stop)?;
                 }
             }

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use crossbeam_channel::unbounded;
 use taranis_runtime::{
     agent::WorkStatus,
-    cycle::CycleIo as _,
-    io::{BlockingOp, Completions as _, Outcome},
+    io::{BlockingOp, BlockingOps, Outcome, completions},
     sim::{Delay, HostId, Settings, Simulation},
 };
 
@@ -23,9 +22,9 @@ fn outcomes(
     let mut blocking_ops = Some(blocking_ops);
     let agent = Script::agent(move |cycle| {
         for blocking_op in blocking_ops.take().into_iter().flatten() {
-            cycle.blocking_ops().ask(blocking_op).unwrap();
+            BlockingOps::of(cycle).ask(blocking_op).unwrap();
         }
-        for completion in cycle.mail.drain() {
+        for completion in completions::drain(cycle.mail) {
             tx.send(completion.outcome).unwrap();
         }
         Ok(WorkStatus::Worked(0))

@@ -5,10 +5,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, WorkStatus},
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     io::{
-        BlockingOp, Completions as _, Interest, Multicast, Outcome, Socket, SocketOptions,
-        UdpOps as _,
+        BlockingOp, BlockingOps, Interest, Multicast, Outcome, Socket, SocketOptions, completions,
     },
     mem::Region,
     sim::{Act, Delay, Fate, HostId, MILLION, Settings, SimAction, Simulation},
@@ -35,18 +34,18 @@ fn endpoint(
     let mut bind = Some(BlockingOp::Bind { local, options });
     Script::agent(move |cycle| {
         if let Some(bind) = bind.take() {
-            cycle.blocking_ops().ask(bind).unwrap();
+            BlockingOps::of(cycle).ask(bind).unwrap();
         }
-        for datagram in cycle.mail.datagrams() {
+        for datagram in completions::datagrams(cycle.mail) {
             let got = SocketEvent::Got(datagram.from, datagram.bytes.to_vec());
             tx.send(got).unwrap();
         }
-        let completions: Vec<_> = cycle.mail.drain().collect();
+        let completions: Vec<_> = completions::drain(cycle.mail).collect();
         for completion in completions {
             match completion.outcome {
                 Outcome::Socket(token) => {
                     tx.send(SocketEvent::Bound(token.local_address())).unwrap();
-                    let socket = cycle.net.adopt(token, Interest::Receive).unwrap();
+                    let socket = Socket::adopt(cycle.net, token, Interest::Receive).unwrap();
                     if let Some(then) = then.take() {
                         then(cycle, socket);
                     }
@@ -161,20 +160,19 @@ fn a_bind_waits_a_moment_for_an_address_in_use() {
 fn a_socket_that_was_dropped_or_released_frees_its_port() {
     let mut net = Net::new(|_| {});
     net.endpoint(1, at(1, 7), &SocketOptions::UNICAST, |cycle, socket| {
-        cycle.net.release(socket);
+        socket.release(cycle.net);
     });
     assert_eq!(all(&net.listen(1, 7)), [SocketEvent::Bound(at(1, 7))]);
     let dropping = Script::agent({
         let mut is_submitted = false;
         move |cycle| {
             if !std::mem::replace(&mut is_submitted, true) {
-                cycle
-                    .blocking_ops()
+                BlockingOps::of(cycle)
                     .ask(crate::script::bind(at(1, 8)))
                     .unwrap();
             }
             // Dropping the token closes the socket.
-            cycle.mail.drain().for_each(drop);
+            completions::drain(cycle.mail).for_each(drop);
             Ok(WorkStatus::Worked(0))
         }
     });
@@ -198,7 +196,7 @@ fn a_full_send_buffer_fails_all_later_sends_with_eagain() {
     };
     let here = net.endpoint(1, at(1, 7), &small, |cycle, socket| {
         for number in 0..8 {
-            let sent = cycle.net.send_copy(socket, &[number; 1024], Some(at(2, 7)));
+            let sent = socket.send_copy(cycle.net, &[number; 1024], Some(at(2, 7)));
             sent.unwrap();
         }
     });
@@ -224,7 +222,7 @@ fn a_full_receive_buffer_drops_what_comes() {
     let there = net.endpoint(2, at(2, 7), &small, |_, _| {});
     net.endpoint(1, at(1, 7), &SocketOptions::UNICAST, |cycle, socket| {
         for number in 0..100 {
-            let sent = cycle.net.send_copy(socket, &[number; 1024], Some(at(2, 7)));
+            let sent = socket.send_copy(cycle.net, &[number; 1024], Some(at(2, 7)));
             sent.unwrap();
         }
     });
@@ -241,18 +239,18 @@ fn a_connected_socket_receives_only_from_its_peer() {
         ..SocketOptions::UNICAST
     };
     let here = net.endpoint(1, at(1, 7), &connected, |cycle, socket| {
-        cycle.net.send_copy(socket, &[1], None).unwrap();
+        socket.send_copy(cycle.net, &[1], None).unwrap();
     });
     assert_eq!(
         all(&here),
         [SocketEvent::Bound(at(1, 7)), SocketEvent::Moved(1)]
     );
     net.endpoint(3, at(3, 7), &SocketOptions::UNICAST, |cycle, socket| {
-        cycle.net.send_copy(socket, &[2], Some(at(1, 7))).unwrap();
+        socket.send_copy(cycle.net, &[2], Some(at(1, 7))).unwrap();
     });
     assert_eq!(all(&here), []);
     net.endpoint(2, at(2, 7), &SocketOptions::UNICAST, |cycle, socket| {
-        cycle.net.send_copy(socket, &[3], Some(at(1, 7))).unwrap();
+        socket.send_copy(cycle.net, &[3], Some(at(1, 7))).unwrap();
     });
     assert_eq!(all(&here), [SocketEvent::Got(at(2, 7), vec![3])]);
 }
@@ -273,19 +271,19 @@ fn errors_of_refused_sends(is_limited: bool, for_ns: u64) -> Vec<i32> {
     });
     let agent = Script::agent(move |cycle| {
         if let Some(bind) = bind.take() {
-            cycle.blocking_ops().ask(bind).unwrap();
+            BlockingOps::of(cycle).ask(bind).unwrap();
         }
-        for completion in cycle.mail.drain() {
+        for completion in completions::drain(cycle.mail) {
             match completion.outcome {
                 Outcome::Socket(token) => {
-                    socket = Some(cycle.net.adopt(token, Interest::Receive).unwrap());
+                    socket = Some(Socket::adopt(cycle.net, token, Interest::Receive).unwrap());
                 }
                 Outcome::Failed(failure) => tx.send(failure.errno).unwrap(),
                 _ => tx.send(0).unwrap(),
             }
         }
         if let (Some(socket), true) = (socket, cycle.now.mono_ns >= next_ns) {
-            cycle.net.send_copy(socket, &[1], None).unwrap();
+            socket.send_copy(cycle.net, &[1], None).unwrap();
             next_ns = cycle.now.mono_ns + 1_000_000;
         }
         Ok(WorkStatus::Worked(0))
@@ -332,7 +330,7 @@ fn a_multicast_datagram_reaches_the_group_members_on_all_hosts() {
         at(1, 9),
         &SocketOptions::UNICAST,
         move |cycle, socket| {
-            cycle.net.send_copy(socket, b"all", Some(to)).unwrap();
+            socket.send_copy(cycle.net, b"all", Some(to)).unwrap();
         },
     );
     for member in &members {
@@ -367,7 +365,7 @@ fn what_is_sent_to_a_group_over_loopback_stays_on_its_host() {
         members.map(|(host, interface)| net.endpoint(host, to, &on(interface), |_, _| {}));
     let any = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), 9);
     net.endpoint(1, any, &on(localhost), move |cycle, socket| {
-        cycle.net.send_copy(socket, b"here", Some(to)).unwrap();
+        socket.send_copy(cycle.net, b"here", Some(to)).unwrap();
     });
     let heard = members.map(|member| payloads(&member).len());
     assert_eq!(heard, [1, 0, 0]);
@@ -389,7 +387,7 @@ fn segments_arrive_as_datagrams_with_and_without_segmentation_offload() {
             &SocketOptions::UNICAST,
             move |cycle, socket| {
                 let span = region.span(0, 250).unwrap();
-                let sent = cycle.net.send_segments(socket, span, 100, Some(at(2, 7)));
+                let sent = socket.send_segments(cycle.net, span, 100, Some(at(2, 7)));
                 sent.unwrap();
             },
         );
@@ -406,9 +404,8 @@ fn links_duplicate_reorder_and_drop_as_configured_and_otherwise_keep_the_order()
         let there = net.listen(2, 7);
         net.endpoint(1, at(1, 7), &SocketOptions::UNICAST, |cycle, socket| {
             for number in 0..100 {
-                cycle
-                    .net
-                    .send_copy(socket, &[number], Some(at(2, 7)))
+                socket
+                    .send_copy(cycle.net, &[number], Some(at(2, 7)))
                     .unwrap();
             }
         });
@@ -440,9 +437,8 @@ fn a_wire_hook_can_alter_and_drop_datagrams() {
     let there = net.listen(2, 7);
     net.endpoint(1, at(1, 7), &SocketOptions::UNICAST, |cycle, socket| {
         for number in 0..6 {
-            cycle
-                .net
-                .send_copy(socket, &[number], Some(at(2, 7)))
+            socket
+                .send_copy(cycle.net, &[number], Some(at(2, 7)))
                 .unwrap();
         }
     });
@@ -457,12 +453,11 @@ fn host_names_resolve_from_a_table_that_may_change() {
         let mut host = Some(name.to_owned());
         let agent = Script::agent(move |cycle| {
             if let Some(host) = host.take() {
-                cycle
-                    .blocking_ops()
+                BlockingOps::of(cycle)
                     .ask(BlockingOp::Resolve { host })
                     .unwrap();
             }
-            let Some(completion) = cycle.mail.drain().next() else {
+            let Some(completion) = completions::drain(cycle.mail).next() else {
                 return Ok(WorkStatus::Worked(0));
             };
             let answer = match completion.outcome {

@@ -8,10 +8,10 @@ use std::{
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _, Queues},
+    cycle::{Cycle, Queues},
     io::{
-        BlockingOp, Completions as _, Durability, File, FileAccess, Interest, Opening, Outcome,
-        Socket, SocketOptions, Ticket, UdpOps as _,
+        BlockingOp, BlockingOps, Durability, File, FileAccess, Interest, Opening, Outcome, Socket,
+        SocketOptions, Ticket, completions,
     },
     mem::{Pages, Region, Word64},
     sim::{Delay, HostId, ProcessId, Settings, Simulation, Words},
@@ -74,17 +74,17 @@ impl Source {
     }
 
     fn poll_input(&mut self, cycle: &mut Cycle<'_>) {
-        for datagram in cycle.mail.datagrams() {
+        for datagram in completions::datagrams(cycle.mail) {
             let count = u32::from_le_bytes(datagram.bytes.try_into().unwrap());
             if count > self.acknowledged {
                 self.acknowledged = count;
                 self.last_progress_ns = cycle.now.mono_ns;
             }
         }
-        for completion in cycle.mail.drain() {
+        for completion in completions::drain(cycle.mail) {
             match completion.outcome {
                 Outcome::Socket(token) => {
-                    self.socket = Some(cycle.net.adopt(token, Interest::Receive).unwrap());
+                    self.socket = Some(Socket::adopt(cycle.net, token, Interest::Receive).unwrap());
                 }
                 Outcome::Region(region) => self.acknowledged_word = region.word64(0).ok(),
                 Outcome::Moved(_) | Outcome::Failed(_) => {}
@@ -105,12 +105,12 @@ impl Agent for Source {
             len: 64,
             pages: Pages::Populated,
         };
-        cycle.blocking_ops().ask(shared).map_err(Fault::stop)?;
+        BlockingOps::of(cycle).ask(shared).map_err(Fault::stop)?;
         let bind = BlockingOp::Bind {
             local: self.local,
             options: SocketOptions::UNICAST,
         };
-        cycle.blocking_ops().ask(bind).map_err(Fault::stop)?;
+        BlockingOps::of(cycle).ask(bind).map_err(Fault::stop)?;
         Ok(())
     }
 
@@ -131,7 +131,7 @@ impl Agent for Source {
         let mut work = 0;
         while self.next < self.total.min(self.acknowledged + WINDOW) {
             let bytes = record(self.next, self.flip == Some(self.next));
-            let sent = cycle.net.send_copy(socket, &bytes, Some(self.to));
+            let sent = socket.send_copy(cycle.net, &bytes, Some(self.to));
             sent.map_err(Fault::stop)?;
             self.next += 1;
             work += 1;
@@ -195,11 +195,11 @@ impl RecordStore {
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) {
         let Queues {
             mail, net, files, ..
-        } = cycle.queues();
-        for completion in mail.drain() {
+        } = Queues::of(cycle);
+        for completion in completions::drain(mail) {
             match completion.outcome {
                 Outcome::Socket(token) => {
-                    self.socket = Some(net.adopt(token, Interest::Receive).unwrap());
+                    self.socket = Some(Socket::adopt(net, token, Interest::Receive).unwrap());
                 }
                 Outcome::File(token) => {
                     let len = token.len() as usize;
@@ -231,12 +231,12 @@ impl Agent for RecordStore {
             access: FileAccess::Buffered,
             opening: Opening::OrEmpty,
         };
-        cycle.blocking_ops().ask(open).map_err(Fault::stop)?;
+        BlockingOps::of(cycle).ask(open).map_err(Fault::stop)?;
         let bind = BlockingOp::Bind {
             local: self.local,
             options: SocketOptions::UNICAST,
         };
-        cycle.blocking_ops().ask(bind).map_err(Fault::stop)?;
+        BlockingOps::of(cycle).ask(bind).map_err(Fault::stop)?;
         Ok(())
     }
 
@@ -247,8 +247,8 @@ impl Agent for RecordStore {
             return Ok(WorkStatus::Worked(0));
         };
         let mut source = None;
-        let Queues { mail, files, .. } = cycle.queues();
-        for datagram in mail.datagrams() {
+        let Queues { mail, files, .. } = Queues::of(cycle);
+        for datagram in completions::datagrams(mail) {
             source = Some(datagram.from);
             let number = u32::from_le_bytes(datagram.bytes[..4].try_into().unwrap());
             if number != self.expected || self.expected - self.kept == WINDOW {
@@ -264,7 +264,7 @@ impl Agent for RecordStore {
         }
         if let Some(source) = source {
             let count = self.kept.to_le_bytes();
-            let sent = cycle.net.send_copy(socket, &count, Some(source));
+            let sent = socket.send_copy(cycle.net, &count, Some(source));
             sent.map_err(Fault::stop)?;
         }
         let work = self.kept - before + u32::from(source.is_some());

@@ -3,10 +3,10 @@
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _, Rng},
+    cycle::{Cycle, Rng},
     halt::halt_with_wakers,
     invoker::{CycleStatus, Invoker},
-    io::{BackendChoice, Backends, Completions as _},
+    io::{BackendChoice, Backends, BlockingOps, completions},
     mem::{RegionMapper, Word64},
     scheduler::{Agents, Probe, ReadyDriven, RoundRobin, Scheduler},
     sim::{Settings, Simulation},
@@ -54,11 +54,10 @@ impl Agent for Consumer {
         if let Some(deadline_ns) = self.deadline_ns {
             cycle.wake.at(deadline_ns);
         }
-        let completions = cycle.mail.drain().count();
+        let completions = completions::drain(cycle.mail).count();
         let requests = self.requests.fetch_set(0);
         if requests == BIND {
-            cycle
-                .blocking_ops()
+            BlockingOps::of(cycle)
                 .ask(bind(([127, 0, 0, 1], 0).into()))
                 .unwrap();
         }

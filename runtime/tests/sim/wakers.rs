@@ -2,8 +2,7 @@
 
 use taranis_runtime::{
     agent::{Agent, WorkStatus},
-    cycle::CycleIo as _,
-    io::{Completions as _, Interest, Outcome, UdpOps as _},
+    io::{BlockingOps, Interest, Outcome, Socket, completions},
     mem::Word32,
     sim::{NotReached, Settings, Simulation},
 };
@@ -101,14 +100,14 @@ fn a_refusal_wakes_a_parked_thread() {
     let (counted, mut binding) = (refusals.clone(), Some(bind(at(1, 7))));
     let sender = Script::agent(move |cycle| {
         if let Some(binding) = binding.take() {
-            cycle.blocking_ops().ask(binding).unwrap();
+            BlockingOps::of(cycle).ask(binding).unwrap();
         }
-        counted.fetch_add(cycle.mail.refused_sockets().len() as i32);
-        for completion in cycle.mail.drain() {
+        counted.fetch_add(completions::refused_sockets(cycle.mail).len() as i32);
+        for completion in completions::drain(cycle.mail) {
             if let Outcome::Socket(mut token) = completion.outcome {
                 token.report_refusals().unwrap();
-                let socket = cycle.net.adopt(token, Interest::Receive).unwrap();
-                cycle.net.send_copy(socket, &[1], Some(at(2, 7))).unwrap();
+                let socket = Socket::adopt(cycle.net, token, Interest::Receive).unwrap();
+                socket.send_copy(cycle.net, &[1], Some(at(2, 7))).unwrap();
             }
         }
         Ok(WorkStatus::Worked(0))

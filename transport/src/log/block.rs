@@ -8,7 +8,6 @@ use super::{
     shape::Place,
     term::Terms,
 };
-use crate::log::Places as _;
 
 /// A contiguous run of committed frames in one term: either data frames or a single padding frame.
 #[derive(Debug)]
@@ -37,7 +36,7 @@ impl<'a> Block<'a> {
             return None;
         }
         let shape = terms.shape();
-        let place = shape.place(position);
+        let place = Place::of(shape, position);
         let term = terms.term(place.partition);
         let left = shape.term_length() - place.offset;
         let end = place.offset + i32::try_from(limit).unwrap_or(i32::MAX).min(left);
@@ -105,12 +104,12 @@ impl<'a> Block<'a> {
 
     /// Returns the id of the block's term.
     pub fn term_id(&self) -> i32 {
-        self.terms.shape().place(self.position).term_id
+        Place::of(self.terms.shape(), self.position).term_id
     }
 
     /// Returns the offset of the first frame in its term.
     pub fn term_offset(&self) -> i32 {
-        self.terms.shape().place(self.position).offset
+        Place::of(self.terms.shape(), self.position).offset
     }
 
     /// Returns the session id of the first frame.
@@ -121,7 +120,7 @@ impl<'a> Block<'a> {
     /// Returns the frames including their headers. For a padding frame it returns only the header.
     #[inline]
     pub fn bytes(&self) -> &'a [u8] {
-        let place = self.terms.shape().place(self.position);
+        let place = Place::of(self.terms.shape(), self.position);
         let term = self.terms.term(place.partition);
         // SAFETY: `scan` saw these frames as committed. `'a` borrows the `Reader` that returned
         // this block, so its position cannot move past them yet and they cannot be cleaned.
@@ -144,7 +143,7 @@ impl<'a> Block<'a> {
             partition,
             mut offset,
             ..
-        } = terms.shape().place(position);
+        } = Place::of(terms.shape(), position);
         let length = if self.is_padding { 0 } else { self.length };
         let end = (offset + length).min(terms.shape().term_length());
         // The iterator holds no slice of the block, because the compiler could then assume that it never changes.

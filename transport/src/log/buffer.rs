@@ -20,7 +20,7 @@ use super::{
     term::Terms,
     unblock::Unblocker,
 };
-use crate::log::Places as _;
+use crate::log::Place;
 
 /// A log buffer, which holds the terms of one stream and provides handles to them.
 ///
@@ -281,7 +281,7 @@ fn check_position(shape: &Shape, position: i64) -> Result<(), LogError> {
 fn initialise_tails(tails: &Tails, shape: &Shape, position: i64) {
     // At the maximum position there is no next term, so mark the last term as full.
     let is_at_end = position == shape.max_position();
-    let place = shape.place(position - i64::from(is_at_end));
+    let place = Place::of(shape, position - i64::from(is_at_end));
     let offset = if is_at_end {
         shape.term_length()
     } else {

@@ -22,7 +22,7 @@ use super::{
     frame::{FRAME_ALIGNMENT, HeaderWords, frame_length, reserved_value},
     term::{Term, Terms},
 };
-use crate::log::Places as _;
+use crate::log::Place;
 
 const STRIPE: usize = FRAME_ALIGNMENT as usize;
 const WORD: usize = size_of::<AtomicI32>();
@@ -49,7 +49,7 @@ impl Terms {
     /// No slice of these bytes may be alive, and no other thread may write them.
     pub(super) unsafe fn zero_ahead(&self, mut from: i64, to: i64) {
         while from < to {
-            let place = self.shape().place(from);
+            let place = Place::of(self.shape(), from);
             let length = (to - from).min(self.shape().left_in_term(from).into()) as i32;
             // SAFETY: the caller meets the requirements of `Term::zero`.
             unsafe {

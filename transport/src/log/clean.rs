@@ -15,7 +15,7 @@ use super::{
     frame::{FRAME_ALIGNMENT, HEADER_LENGTH},
     term::Terms,
 };
-use crate::log::Places as _;
+use crate::log::Place;
 
 /// The range that Linux maps on a single read fault (fault-around), provided the pages are
 /// resident.
@@ -104,7 +104,7 @@ impl Cleaner {
             .saturating_sub(self.position)
             .clamp(0, i64::from(left)) as i32
             & !(FRAME_ALIGNMENT - 1);
-        let place = shape.place(self.position);
+        let place = Place::of(shape, self.position);
         let term = self.terms.term(place.partition);
         // On the first pass over a log, only the clients have these pages mapped. Read one word per
         // fault-around range first: a read fault maps the whole range, whereas the stores below

@@ -106,17 +106,12 @@ mod strides;
 mod term;
 pub mod testing;
 mod unblock;
-pub use append::concurrent;
-pub use append::exclusive;
-pub use append::tail;
-pub use network::gap;
-pub use network::insert;
-pub use network::scan;
+pub use append::{concurrent, exclusive, tail};
+pub use network::{gap, insert, scan};
 
-pub use append::ReservedValueSupplier;
-pub use append::concurrent::ConcurrentAppender;
-pub use append::exclusive::Appender;
-pub use append::tail::Tails;
+pub use append::{
+    ReservedValueSupplier, concurrent::ConcurrentAppender, exclusive::Appender, tail::Tails,
+};
 pub use assemble::{Assembler, ImageAssembler};
 pub use block::{Block, span_of};
 pub use buffer::LogBuffer;
@@ -126,11 +121,13 @@ pub use clean::Cleaner;
 pub use frame::{Fragment, Header, PendingFrame};
 pub use latch::Latch;
 pub use metadata::{Constants, Kind, LogError};
-pub use network::gap::{Gap, GapScanner, Rebuilt};
-pub use network::insert::{Inserted, Inserter};
-pub use network::origin::Origin;
-pub use network::scan::{Available, Scanner};
+pub use network::{
+    gap::{Gap, GapScanner, Rebuilt},
+    insert::{Inserted, Inserter},
+    origin::Origin,
+    scan::{Available, Scanner},
+};
 pub use read::{Action, Frames, Reader};
-pub use shape::{Partition, Place, Places, Shape};
+pub use shape::{Partition, Place, Shape};
 pub use status::{Status, StatusWriter};
 pub use unblock::Unblocker;

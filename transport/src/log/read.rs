@@ -23,7 +23,7 @@ use super::{
     strides::{self, Strides},
     term::{Term, Terms},
 };
-use crate::log::Places as _;
+use crate::log::Place;
 
 /// The action that a controlled poll's handler returns for a fragment. Spec 02 §5.2 gives the
 /// numeric values in Aeron's C client.
@@ -456,7 +456,7 @@ impl<'a> Frames<'a> {
     #[inline]
     fn new(terms: &'a Terms, closed: &'a Latch, position: i64, limit_position: i64) -> Self {
         let shape = terms.shape();
-        let place = shape.place(position);
+        let place = Place::of(shape, position);
         let term_begin = shape.term_begin(position);
         let end = limit_position
             .saturating_sub(term_begin)

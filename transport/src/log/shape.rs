@@ -143,34 +143,6 @@ impl Shape {
     }
 }
 
-/// Locates positions in a log buffer of a given [`Shape`].
-pub trait Places {
-    /// Returns the partition, term and offset of `position`. An unaligned position is rounded down.
-    fn place(&self, position: i64) -> Place;
-
-    /// Returns the offset of `place` in the log file.
-    fn file_offset(&self, place: Place) -> usize;
-}
-
-impl Places for Shape {
-    #[inline]
-    fn place(&self, position: i64) -> Place {
-        // The term count fits in 32 bits, because positions end at 2^31 terms.
-        let count = (position >> self.bits) as i32;
-        Place {
-            partition: Partition::of(count),
-            term_count: count,
-            term_id: self.term_id(count),
-            offset: self.offset(position),
-        }
-    }
-
-    #[inline]
-    fn file_offset(&self, place: Place) -> usize {
-        self.partition_start(place.partition) + place.offset as usize
-    }
-}
-
 impl fmt::Debug for Shape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
@@ -192,6 +164,27 @@ pub struct Place {
     pub term_id: i32,
     /// The offset of the frame in the term, a multiple of 32 that is less than the term length.
     pub offset: i32,
+}
+
+impl Place {
+    /// Returns the partition, term and offset of `position`. An unaligned position is rounded down.
+    #[inline]
+    pub fn of(shape: &Shape, position: i64) -> Self {
+        // The term count fits in 32 bits, because positions end at 2^31 terms.
+        let count = (position >> shape.bits) as i32;
+        Self {
+            partition: Partition::of(count),
+            term_count: count,
+            term_id: shape.term_id(count),
+            offset: shape.offset(position),
+        }
+    }
+
+    /// Returns the offset of this place in the log file.
+    #[inline]
+    pub fn file_offset(self, shape: &Shape) -> usize {
+        shape.partition_start(self.partition) + self.offset as usize
+    }
 }
 
 /// One of the three term partitions.
@@ -278,7 +271,7 @@ mod tests {
 
     use super::*;
 
-    /// A reference implementation of `Shape::place`, using 128-bit division.
+    /// A reference implementation of `Place::of`, using 128-bit division.
     fn slow_place(term_length: i32, initial: i32, position: i64) -> (i128, i32, i128) {
         let term_length = i128::from(term_length);
         let count = i128::from(position) / term_length;
@@ -312,7 +305,7 @@ mod tests {
         #[test]
         fn position_arithmetic_agrees_with_division(shape in shapes(), part in 0_i64..i64::MAX) {
             let position = (part % shape.max_position()) & !31;
-            let place = shape.place(position);
+            let place = Place::of(&shape, position);
             let (count, term_id, offset) =
                 slow_place(shape.term_length(), shape.initial_term_id(), position);
             prop_assert_eq!(i128::from(place.term_count), count);
@@ -337,7 +330,7 @@ mod tests {
 
         #[test]
         fn arbitrary_positions_and_tails_do_not_panic(shape in shapes(), position in any::<i64>(), raw in any::<i64>(), id in any::<i32>()) {
-            let place = shape.place(position);
+            let place = Place::of(&shape, position);
             prop_assert!(place.partition.index() < 3);
             prop_assert!((0..shape.term_length()).contains(&place.offset));
             let offset = RawTail(raw).offset(&shape);
@@ -349,7 +342,7 @@ mod tests {
     #[test]
     fn term_ids_wrap_and_positions_go_on() {
         let shape = Shape::new(TERM_MIN_LENGTH, i32::MAX).unwrap();
-        let second = shape.place(i64::from(TERM_MIN_LENGTH) + 64);
+        let second = Place::of(&shape, i64::from(TERM_MIN_LENGTH) + 64);
         assert_eq!(second.term_id, i32::MIN);
         assert_eq!(second.offset, 64);
         assert_eq!(shape.position(i32::MIN, 64), 65_600);

@@ -27,7 +27,7 @@ use super::{
     frame::{FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, TYPE_PAD, aligned, halves, type_of},
     shape::{PARTITIONS, Partition, Shape},
 };
-use crate::log::Places as _;
+use crate::log::Place;
 
 const KIND_AT: usize = 4;
 const OFFSET_SESSION_AT: usize = 8;
@@ -79,10 +79,10 @@ impl Terms {
     /// Returns `length` bytes from `position` as a `Span` for kernel I/O, clamped to the end of the
     /// term. Returns `None` if they lie outside the terms.
     pub(super) fn span(&self, position: i64, length: i32) -> Option<Span> {
-        let place = self.shape.place(position);
+        let place = Place::of(&self.shape, position);
         let length = length.clamp(0, self.shape.term_length() - place.offset);
         self.region
-            .span(self.shape.file_offset(place), length as usize)
+            .span(place.file_offset(&self.shape), length as usize)
             .ok()
     }
 }

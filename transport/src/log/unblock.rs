@@ -7,7 +7,6 @@ use super::{
     shape::Place,
     term::Terms,
 };
-use crate::log::Places as _;
 
 /// The driver's handle for unblocking a publication whose consumers cannot advance.
 ///
@@ -33,7 +32,7 @@ impl Unblocker {
     /// Returns whether consumers at `position` may be blocked, because space beyond it is claimed
     /// or a rotation is pending.
     pub fn is_possibly_blocked(&self, position: i64) -> bool {
-        let term_count = self.terms.shape().place(position).term_count;
+        let term_count = Place::of(self.terms.shape(), position).term_count;
         self.tails.active_term_count() != term_count || self.tails.producer_position() > position
     }
 
@@ -55,7 +54,7 @@ impl Unblocker {
         if !shape.is_position(position) {
             return false;
         }
-        let blocked = shape.place(position);
+        let blocked = Place::of(shape, position);
         let active = self.tails.active_term_count();
         if active == blocked.term_count.wrapping_sub(1) && blocked.offset == 0 {
             return self.tails.rotate(active, shape.term_id(active));
@@ -118,7 +117,7 @@ impl Unblocker {
 mod tests {
     use taranis_runtime::mem::Region;
 
-    use crate::log::{Constants, LogBuffer, Places as _, layout::LOG_LENGTH_MIN};
+    use crate::log::{Constants, LogBuffer, Place, layout::LOG_LENGTH_MIN};
 
     /// Before an unwritten claim is padded, it is scanned again backwards. That detects a publisher
     /// that resumed while the claim's end was being searched for (02 §5.4).
@@ -127,7 +126,7 @@ mod tests {
         let region = Region::heap(LOG_LENGTH_MIN);
         let log = LogBuffer::create(region, Constants::default(), 0).unwrap();
         let unblocker = log.unblocker().unwrap();
-        let blocked = log.shape().place(0);
+        let blocked = Place::of(log.shape(), 0);
         assert!(unblocker.is_still_unwritten(blocked, 128));
         for offset in [96, 32, 0] {
             let term = unblocker.terms.term(blocked.partition);

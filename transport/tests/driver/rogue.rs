@@ -4,9 +4,9 @@ use std::{collections::VecDeque, net::SocketAddr};
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     invoker::Invoker,
-    io::{BlockingOp, Completions as _, Interest, Outcome, Socket, SocketOptions, UdpOps as _},
+    io::{BlockingOp, BlockingOps, Interest, Outcome, Socket, SocketOptions, completions},
     sim::ProcessId,
 };
 
@@ -50,14 +50,16 @@ impl Agent for Rogue {
         let local = SocketAddr::from(([10, 0, 0, 99], 0));
         let options = SocketOptions::UNICAST;
         let blocking_op = BlockingOp::Bind { local, options };
-        cycle.blocking_ops().ask(blocking_op).map_err(Fault::stop)?;
+        BlockingOps::of(cycle)
+            .ask(blocking_op)
+            .map_err(Fault::stop)?;
         Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        for completion in cycle.mail.drain() {
+        for completion in completions::drain(cycle.mail) {
             if let Outcome::Socket(token) = completion.outcome {
-                let adopted = cycle.net.adopt(token, Interest::SendOnly);
+                let adopted = Socket::adopt(cycle.net, token, Interest::SendOnly);
                 self.socket = Some(adopted.map_err(Fault::stop)?);
             }
         }
@@ -68,7 +70,7 @@ impl Agent for Rogue {
             let Some((to, bytes)) = self.datagrams.pop_front() else {
                 return Ok(WorkStatus::Finished);
             };
-            let sent = cycle.net.send_copy(socket, &bytes, Some(to));
+            let sent = socket.send_copy(cycle.net, &bytes, Some(to));
             sent.map_err(Fault::stop)?;
         }
         // Pace the sends so that no socket buffer overflows, because the driver must see every

@@ -2,7 +2,7 @@
 //! stale data.
 
 use proptest::prelude::*;
-use taranis_transport::log::{Appender, Kind, LogBuffer, Places as _, Refused};
+use taranis_transport::log::{Appender, Kind, LogBuffer, Place, Refused};
 
 use crate::harness::{MAX_PAYLOAD, TERM, cases, drain, frame_bytes, frame_word, log_at, reader_at};
 
@@ -14,7 +14,7 @@ pub(crate) fn dirty(position: i64) -> (LogBuffer, Appender) {
     let length = if cfg!(miri) { 8192 } else { 3 * TERM };
     let frames = 64_i32.to_le_bytes().repeat(8);
     for at in (position + 32..position + length).step_by(32) {
-        let offset = log.shape().file_offset(log.shape().place(at));
+        let offset = Place::of(log.shape(), at).file_offset(log.shape());
         log.region().write(offset, &frames).unwrap();
     }
     let mut cleaner = log.take_cleaner(position).unwrap();
@@ -98,8 +98,8 @@ fn nothing_follows_blocks_and_loaded_frames() {
 fn the_end_of_a_stream_wipes_none_of_its_last_frames() {
     let end = log_at(Kind::Exclusive, 0).shape().max_position();
     let mut log = log_at(Kind::Exclusive, end - 128);
-    let places = [1, 2, 3].map(|back| log.shape().place(end - back * TERM));
-    let firsts = places.map(|place| log.region().word32(log.shape().file_offset(place)).unwrap());
+    let places = [1, 2, 3].map(|back| Place::of(log.shape(), end - back * TERM));
+    let firsts = places.map(|place| log.region().word32(place.file_offset(log.shape())).unwrap());
     firsts.iter().for_each(|word| word.store_release(64));
     log.take_cleaner(end - 128).unwrap().offer_to_publisher();
     let mut appender = log.take_appender().unwrap();

@@ -3,7 +3,7 @@
 use proptest::test_runner::Config as ProptestConfig;
 use taranis_runtime::mem::{Region, Word64};
 use taranis_transport::log::{
-    Constants, Kind, Latch, LogBuffer, Places as _, Reader, Refused, layout::log_length, testing,
+    Constants, Kind, Latch, LogBuffer, Place, Reader, Refused, layout::log_length, testing,
 };
 
 pub(crate) const TERM_LENGTH: i32 = 64 * 1024;
@@ -90,7 +90,7 @@ pub(crate) fn frame_bytes(log: &LogBuffer, position: i64, length: usize) -> Vec<
 
 /// Returns the frame length field at `position`.
 pub(crate) fn frame_word(log: &LogBuffer, position: i64) -> i32 {
-    let offset = log.shape().file_offset(log.shape().place(position));
+    let offset = Place::of(log.shape(), position).file_offset(log.shape());
     log.region().word32(offset).unwrap().load_acquire()
 }
 

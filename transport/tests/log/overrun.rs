@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use taranis_transport::log::{
-    Action, Fragment, Kind, LogBuffer, Places as _, Reader, Shape,
+    Action, Fragment, Kind, LogBuffer, Place, Reader, Shape,
     frame::{HEADER_LENGTH, aligned},
 };
 
@@ -46,7 +46,7 @@ fn filled(position: i64, message: &[u8]) -> (LogBuffer, usize) {
 }
 
 fn overwrite(log: &LogBuffer, position: i64, bytes: &[u8]) {
-    let at = log.shape().file_offset(log.shape().place(position));
+    let at = Place::of(log.shape(), position).file_offset(log.shape());
     log.region().write(at, bytes).unwrap();
 }
 

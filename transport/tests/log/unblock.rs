@@ -3,7 +3,7 @@
 use std::mem::forget;
 
 use taranis_transport::log::{
-    ConcurrentAppender, Kind, LogBuffer, LogError, Places as _, Refused, Unblocker,
+    ConcurrentAppender, Kind, LogBuffer, LogError, Place, Refused, Unblocker,
     layout::METADATA_LENGTH,
 };
 
@@ -145,7 +145,7 @@ fn no_term_is_begun_after_the_last() {
         let appender = log.concurrent_appender().unwrap();
         let unblocker = log.unblocker().unwrap();
         if dies_in_the_last_slot {
-            let last = log.shape().place(max - 64).partition.index();
+            let last = Place::of(log.shape(), max - 64).partition.index();
             claim_and_die(&log, last, 64);
             assert!(unblocker.unblock(max - 64));
         } else {

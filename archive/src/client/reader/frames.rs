@@ -6,7 +6,7 @@ use std::{
 };
 
 use taranis_runtime::bus_error::ReadMapping;
-use taranis_transport::log::{Fragment, Header, Places as _, frame::aligned};
+use taranis_transport::log::{Fragment, Header, Place, frame::aligned};
 
 use crate::{
     catalog::{Recording, walk::PAGE_LENGTH},
@@ -56,7 +56,7 @@ impl Segment {
         // Copy the header, so that another process cannot change it after it has been checked.
         let bytes = *rest.first_chunk::<HEADER>().ok_or(UNREADABLE)?;
         let header = FrameHeader::read(&bytes).ok_or(UNREADABLE)?;
-        let place = shape.place(position);
+        let place = Place::of(shape, position);
         let room = i64::from(shape.left_in_term(position)).min(limit - position);
         if !(HEADER as i64..=room).contains(&header.length.into())
             || (header.term_id, header.term_offset) != (place.term_id, place.offset)
@@ -127,7 +127,7 @@ impl Segment {
         if self.mapping.has_faulted() {
             return UNREADABLE.to_owned();
         }
-        let place = of.geometry.shape().place(position);
+        let place = Place::of(of.geometry.shape(), position);
         format!(
             "no frame starts here: found frameLength={} termId={} termOffset={} streamId={}; \
              expected frameLength={HEADER} to {room} termId={} termOffset={} streamId={}",

@@ -23,7 +23,7 @@ use std::{
 };
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     io::{Completion, FileOps, IoFailure},
     readiness::{Due, Readiness, Schedule},
     scheduler::Probe,
@@ -184,12 +184,12 @@ impl Inspector {
         if self.spare.as_ref().is_some_and(|it| {
             !self.damage.is_empty() || files.segments.is_changing(it.segment().recording_id)
         }) {
-            self.close_spare(cycle.files());
+            self.close_spare(FileOps::of(cycle));
         }
         if self.job.is_none() {
             work += self.begin(files, cycle);
             if let Some(mut reader) = self.last.take() {
-                reader.close(cycle.files());
+                reader.close(FileOps::of(cycle));
             }
         }
         if let Some(Poll::Ready(result)) = self.job.as_mut().map(|job| job.poll(files, cycle))
@@ -217,7 +217,7 @@ impl Inspector {
                 Purpose::Confirm | Purpose::Repaired | Purpose::Serve { .. } if result.is_ok() => {
                     self.last = Some(job.reader);
                 }
-                _ => job.reader.close(cycle.files()),
+                _ => job.reader.close(FileOps::of(cycle)),
             }
             work += 1;
         }
@@ -290,7 +290,7 @@ impl Inspector {
         let (directory, segment) = (&files.context.dir, extent.recording.segment_of(range.start));
         let mut reader = if matches!(task.purpose, Purpose::Scrub) {
             let spare = self.spare.take_if(|it| it.segment() == segment);
-            self.close_spare(cycle.files());
+            self.close_spare(FileOps::of(cycle));
             spare.unwrap_or_else(|| SectorReader::new(directory, segment, CHUNK).direct())
         } else {
             let length = range.end - range.start;
@@ -380,7 +380,7 @@ impl Inspector {
                 Next::Wait => return false,
                 Next::Read(id, range) => (id, range, Purpose::Scrub),
                 Next::Finish(requests) => {
-                    self.close_spare(cycle.files());
+                    self.close_spare(FileOps::of(cycle));
                     *self.counters.value(IntegrityCounter::LastScrub) = cycle.now.epoch_ms();
                     *self.counters.value(IntegrityCounter::ScrubRequestsDone) = requests;
                     let unverified_bytes = self.scrub.unverified();

@@ -7,8 +7,8 @@ use std::{
 };
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{Completion, Durability, IoFailure, Opening},
+    cycle::Cycle,
+    io::{Completion, Durability, FileOps, IoFailure, Opening},
     mem::Span,
 };
 
@@ -104,7 +104,7 @@ impl Patch {
                 Ok(()) => ready!(it.file.write(&it.span, it.at, Durability::OnDisk, cycle)),
                 failed => failed,
             };
-            it.file.close(cycle.files());
+            it.file.close(FileOps::of(cycle));
             self.writes.pop();
             written?;
         }

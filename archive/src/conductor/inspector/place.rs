@@ -12,8 +12,8 @@
 use std::path::Path;
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{Completion, Disk, Durability, Opening},
+    cycle::Cycle,
+    io::{Completion, Disk, Durability, FileOps, Opening},
     mem::Span,
     readiness::Due,
 };
@@ -121,7 +121,7 @@ impl PlaceFile {
         if let Some(span) = &self.writing
             && (self.file.write(span, 0, Durability::Taken, cycle)).is_ready()
         {
-            self.file.close(cycle.files());
+            self.file.close(FileOps::of(cycle));
             self.writing = None;
         }
     }

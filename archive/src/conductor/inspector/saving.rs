@@ -9,8 +9,8 @@ use std::{
 };
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{BlockingOp, Completion, Durability, IoFailure, Opening},
+    cycle::Cycle,
+    io::{BlockingOp, Completion, Durability, FileOps, IoFailure, Opening},
     mem::Span,
 };
 
@@ -111,7 +111,7 @@ impl Saving {
                     return Poll::Ready(Err(failure));
                 }
             };
-            self.target.close(cycle.files());
+            self.target.close(FileOps::of(cycle));
             self.stage = result.map_or_else(Stage::Discarding, |()| next);
         }
     }
@@ -136,7 +136,7 @@ impl Saving {
                 let at = (position - segment.base).unsigned_abs();
                 let read = ready!(file.read(span.clone(), at, cycle));
                 let is_open = file.is_open();
-                file.close(cycle.files());
+                file.close(FileOps::of(cycle));
                 *source = None;
                 match read {
                     Ok(0) => {}

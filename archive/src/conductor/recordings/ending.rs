@@ -5,7 +5,7 @@
 //! takes them from the progress file.
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     io::{Completion, FileOps},
 };
 use taranis_transport::client::Image;
@@ -78,7 +78,7 @@ impl Ending {
             Err(_) if sums.has_file() => self.retry_ns = now_ns + RETRY_NS,
             Ok(_) if !sums.is_settled() => {}
             // A segment whose checksum file cannot be created is used unverified.
-            _ => self.close(cycle.files()),
+            _ => self.close(FileOps::of(cycle)),
         }
         1
     }

@@ -13,8 +13,11 @@ use std::{
 };
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{BlockingOp, Completion, File, FileAccess, FileOps, IoFailure, Opening, Outcome, Ticket},
+    cycle::Cycle,
+    io::{
+        BlockingOp, BlockingOps, Completion, File, FileAccess, FileOps, IoFailure, Opening,
+        Outcome, Ticket,
+    },
 };
 
 use crate::{
@@ -206,7 +209,7 @@ impl Sealer {
             Step::GivenUp => SealerStatus::Worked(1),
             step if is_busy || catalog.sealable(id) != Some(&job.recording) => {
                 if let Step::Sync(file) = step {
-                    cycle.files().release(file);
+                    FileOps::of(cycle).release(file);
                 }
                 // Do not requeue a busy recording during shutdown: a segment migration that has
                 // failed keeps it busy until the next startup, and other operations requeue the
@@ -268,15 +271,15 @@ impl Job {
     fn submit(&self, directory: &Path, cycle: &mut Cycle<'_>) -> Option<Ticket> {
         let (path, keep) = self.segments.front()?;
         let submitted = match self.step {
-            Step::SyncDirectory => cycle
-                .blocking_ops()
-                .ask(BlockingOp::sync_name(directory.join(FILE_NAME))),
-            Step::Open => cycle.blocking_ops().ask(BlockingOp::OpenFile {
+            Step::SyncDirectory => {
+                BlockingOps::of(cycle).ask(BlockingOp::sync_name(directory.join(FILE_NAME)))
+            }
+            Step::Open => BlockingOps::of(cycle).ask(BlockingOp::OpenFile {
                 path: path.clone(),
                 access: FileAccess::Buffered,
                 opening: Opening::Existing,
             }),
-            Step::Sync(file) => cycle.files().sync_and_trim(file, keep.clone()),
+            Step::Sync(file) => FileOps::of(cycle).sync_and_trim(file, keep.clone()),
             Step::Failed(_) | Step::GivenUp => return None,
         };
         submitted.ok()

@@ -5,7 +5,7 @@ pub(super) mod params;
 pub(super) mod tokens;
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     io::{Completion, FileOps},
     readiness::{Due, Readiness, Schedule},
     scheduler::Probe,
@@ -323,7 +323,7 @@ impl Replays {
                 None => {}
                 Some(Ok(publication)) => self.begin(at, publication, &mut services.sessions),
                 Some(Err(end)) => {
-                    self.end(at, end, services, cycle.files());
+                    self.end(at, end, services, FileOps::of(cycle));
                     continue;
                 }
             }
@@ -332,7 +332,7 @@ impl Replays {
         work += self.link.turn(cycle);
         while let Some(session) = self.link.take_back() {
             if let Some(at) = self.replays.iter().position(|one| one.id == session.id) {
-                self.end(at, session.close(), services, cycle.files());
+                self.end(at, session.close(), services, FileOps::of(cycle));
             }
             work += 1;
         }

@@ -1,11 +1,11 @@
 //! Reattaches detached segments to the start of a recording (07 §5.5).
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{BlockingOp, Completion, File, FileAccess, FileOps, Outcome, Ticket},
+    cycle::Cycle,
+    io::{BlockingOp, BlockingOps, Completion, File, FileAccess, FileOps, Outcome, Ticket},
     mem::Region,
 };
-use taranis_transport::log::{Places as _, frame::FRAME_ALIGNMENT};
+use taranis_transport::log::{Place, frame::FRAME_ALIGNMENT};
 
 use crate::{
     catalog::Recording,
@@ -138,7 +138,7 @@ impl Attachment {
             let Some(header) = FrameHeader::read(&bytes).filter(|header| header.length > 0) else {
                 continue;
             };
-            let place = self.recording.geometry.shape().place(self.base);
+            let place = Place::of(self.recording.geometry.shape(), self.base);
             let pairs = [
                 ("term id", header.term_id, place.term_id),
                 ("stream id", header.stream_id, self.recording.stream_id),
@@ -180,8 +180,7 @@ impl Attachment {
             _ if self.ticket.is_some() => {}
             State::List => {
                 let path = services.context.dir.clone();
-                self.ticket = cycle
-                    .blocking_ops()
+                self.ticket = BlockingOps::of(cycle)
                     .ask(BlockingOp::ReadDirectory { path })
                     .ok();
             }
@@ -197,14 +196,16 @@ impl Attachment {
                     base: self.base,
                 };
                 let blocking_op = name.open_in(&services.context.dir, FileAccess::Buffered);
-                self.ticket = cycle.blocking_ops().ask(blocking_op).ok();
+                self.ticket = BlockingOps::of(cycle).ask(blocking_op).ok();
             }
             State::Read(file) => {
                 let span = self.buffer.span(0, PIECE);
                 let span = span.expect("the buffer has a piece's length");
-                self.ticket = cycle.files().read(*file, span, self.offset as u64).ok();
+                self.ticket = FileOps::of(cycle)
+                    .read(*file, span, self.offset as u64)
+                    .ok();
             }
-            &State::Piece(file) => return self.examine_chunk(services, file, cycle.files()),
+            &State::Piece(file) => return self.examine_chunk(services, file, FileOps::of(cycle)),
             State::Failed(words) => {
                 let refusal = Refusal::generic(words);
                 services.sessions.refuse(self.client_request, &refusal);

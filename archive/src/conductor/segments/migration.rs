@@ -10,8 +10,11 @@ use std::{
 };
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{BlockingOp, Completion, Entry, File, FileAccess, Opening, Outcome, Ticket},
+    cycle::Cycle,
+    io::{
+        BlockingOp, BlockingOps, Completion, Entry, File, FileAccess, FileOps, Opening, Outcome,
+        Ticket,
+    },
 };
 
 use super::removal::{Removals, signal_deleted};
@@ -208,21 +211,21 @@ impl Migration {
     ) -> Result<(), Refusal> {
         let (directory, access) = (&services.context.dir, FileAccess::Buffered);
         let submitted = match &self.steps[0] {
-            Step::List => cycle.blocking_ops().ask(BlockingOp::ReadDirectory {
+            Step::List => BlockingOps::of(cycle).ask(BlockingOp::ReadDirectory {
                 path: directory.clone(),
             }),
-            Step::Open(path) => cycle.blocking_ops().ask(BlockingOp::OpenFile {
+            Step::Open(path) => BlockingOps::of(cycle).ask(BlockingOp::OpenFile {
                 path: path.clone(),
                 access,
                 opening: Opening::Existing,
             }),
-            Step::Sync(file) => cycle.files().sync(*file),
-            Step::Note => cycle.blocking_ops().ask(BlockingOp::OpenFile {
+            Step::Sync(file) => FileOps::of(cycle).sync(*file),
+            Step::Note => BlockingOps::of(cycle).ask(BlockingOp::OpenFile {
                 path: self.what.note_in(directory),
                 access,
                 opening: Opening::New { len: 0 },
             }),
-            Step::Do(blocking_op) => cycle.blocking_ops().ask(blocking_op.clone()),
+            Step::Do(blocking_op) => BlockingOps::of(cycle).ask(blocking_op.clone()),
             Step::Enter => {
                 let what = self.what;
                 self.known = services
@@ -248,12 +251,12 @@ impl Migration {
             .pop_front()
             .expect("every outcome belongs to a step");
         if let Step::Sync(file) = step {
-            cycle.files().release(file);
+            FileOps::of(cycle).release(file);
         }
         match (step, outcome) {
             (Step::List, Outcome::Entries(entries)) => self.plan_steps(&entries, services)?,
             (Step::Open(_), Outcome::File(token)) => {
-                let file = cycle.files().adopt(token).map_err(Refusal::generic)?;
+                let file = FileOps::of(cycle).adopt(token).map_err(Refusal::generic)?;
                 self.steps.push_front(Step::Sync(file));
             }
             (Step::Note, Outcome::File(_)) => {

@@ -18,14 +18,13 @@ use std::{
 };
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     io::{BlockingOp, BlockingOps, Completion, Durability, Entry, Outcome, Ticket},
 };
 use taranis_transport::client::Image;
 
 use crate::{
-    catalog::Catalog,
-    catalog::{Mark, Recording},
+    catalog::{Catalog, Mark, Recording},
     client::Signal,
     codecs::RecordingSignal,
     conductor::{recordings::sealing::Sealer, services::Services, sessions::Sessions, store::Edit},
@@ -430,7 +429,7 @@ impl Removals {
             let damage = removal.turn_trim(cycle);
             self.damage
                 .extend(damage.map(|at| (removal.recording_id, at)));
-            match removal.turn(may_begin, services.store.catalog(), cycle.blocking_ops()) {
+            match removal.turn(may_begin, services.store.catalog(), BlockingOps::of(cycle)) {
                 RemovalStatus::Worked(done) => work += done,
                 RemovalStatus::Counted => {
                     if let RemovalWaiter::Cut(client_request)
@@ -453,7 +452,7 @@ impl Removals {
             }
             at += 1;
         }
-        self.delete_next(cycle.blocking_ops());
+        self.delete_next(BlockingOps::of(cycle));
         work
     }
 

@@ -4,8 +4,11 @@
 use std::{collections::VecDeque, io::ErrorKind, path::PathBuf};
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{BlockingOp, Completion, File, FileAccess, FileOps, IoFailure, Opening, Outcome, Ticket},
+    cycle::Cycle,
+    io::{
+        BlockingOp, BlockingOps, Completion, File, FileAccess, FileOps, IoFailure, Opening,
+        Outcome, Ticket,
+    },
 };
 
 use crate::{
@@ -158,14 +161,14 @@ impl Syncs {
             }
             (Step::SyncDirectory, Some(_)) => {
                 let catalog = services.context.dir.join(FILE_NAME);
-                cycle.blocking_ops().ask(BlockingOp::sync_name(catalog))
+                BlockingOps::of(cycle).ask(BlockingOp::sync_name(catalog))
             }
-            (Step::Open, Some(path)) => cycle.blocking_ops().ask(BlockingOp::OpenFile {
+            (Step::Open, Some(path)) => BlockingOps::of(cycle).ask(BlockingOp::OpenFile {
                 path: path.clone(),
                 access: FileAccess::Buffered,
                 opening: Opening::Existing,
             }),
-            (Step::Sync(file), Some(_)) => cycle.files().sync(file),
+            (Step::Sync(file), Some(_)) => FileOps::of(cycle).sync(file),
         };
         job.ticket = submitted.ok();
         usize::from(job.ticket.is_some())

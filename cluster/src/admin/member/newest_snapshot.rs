@@ -3,8 +3,11 @@
 use std::{mem, path::PathBuf};
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{BlockingOp, Completions as _, File, FileAccess, FileToken, Opening, Outcome, Ticket},
+    cycle::Cycle,
+    io::{
+        BlockingOp, BlockingOps, File, FileAccess, FileOps, FileToken, Opening, Outcome, Ticket,
+        completions,
+    },
     mem::{Region, Span},
 };
 
@@ -62,7 +65,7 @@ impl NewestSnapshot {
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        if let Ok(ticket) = cycle.blocking_ops().ask(open) {
+        if let Ok(ticket) = BlockingOps::of(cycle).ask(open) {
             (self.step, self.read_at) = (Step::Opening(ticket), Some((count, now_ns)));
         }
     }
@@ -73,7 +76,7 @@ impl NewestSnapshot {
         else {
             return;
         };
-        let Some(outcome) = cycle.mail.take_outcome(ticket) else {
+        let Some(outcome) = completions::take_outcome(cycle.mail, ticket) else {
             return;
         };
         self.step = match (mem::replace(&mut self.step, Step::Idle), outcome) {
@@ -85,7 +88,7 @@ impl NewestSnapshot {
                     bytes.truncate(length);
                     self.found = newest_in(&bytes);
                 }
-                Step::Closing(cycle.files().release(file))
+                Step::Closing(FileOps::of(cycle).release(file))
             }
             _ => Step::Idle,
         };
@@ -96,10 +99,10 @@ fn read(cycle: &mut Cycle<'_>, token: FileToken) -> Option<Step> {
     let length = Some(token.len()).filter(|length| (1..=LENGTH_MAX).contains(length))?;
     let length = usize::try_from(length).ok()?.next_multiple_of(4_096);
     let span = Region::heap(length).span(0, length).ok()?;
-    let file = cycle.files().adopt(token).ok()?;
-    Some(match cycle.files().read(file, span.clone(), 0) {
+    let file = FileOps::of(cycle).adopt(token).ok()?;
+    Some(match FileOps::of(cycle).read(file, span.clone(), 0) {
         Ok(ticket) => Step::Reading(ticket, file, span),
-        Err(_) => Step::Closing(cycle.files().release(file)),
+        Err(_) => Step::Closing(FileOps::of(cycle).release(file)),
     })
 }
 

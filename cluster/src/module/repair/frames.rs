@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use taranis_archive::checksum::Checksum;
-use taranis_transport::log::{Places as _, Shape, frame::HEADER_LENGTH};
+use taranis_transport::log::{Place, Shape, frame::HEADER_LENGTH};
 
 /// The length of a frame header, which is also the alignment of frames.
 pub(super) const UNIT: usize = HEADER_LENGTH as usize;
@@ -111,7 +111,7 @@ impl Frames<'_> {
     /// Returns the number of units in a frame, if this is a header that matches its position.
     fn frame_units(&self, position: i64, unit: &Unit) -> Option<usize> {
         let int = |at: usize| Some(i32::from_le_bytes(*unit.get(at..)?.first_chunk()?));
-        let (length, place) = (int(LENGTH)?, self.shape.place(position));
+        let (length, place) = (int(LENGTH)?, Place::of(&self.shape, position));
         let is_header = length >= HEADER_LENGTH
             && int(TERM_OFFSET)? == place.offset
             && int(TERM_ID)? == place.term_id;

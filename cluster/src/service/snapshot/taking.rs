@@ -3,10 +3,7 @@
 
 use std::iter;
 
-use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    sbe::Message as _,
-};
+use taranis_runtime::{cycle::Cycle, io::BlockingOps, sbe::Message as _};
 
 use super::{Pieces, Snapshot, SnapshotWriter, pace::Pace};
 use crate::{
@@ -163,7 +160,7 @@ impl Snapshots {
         }
         // The iterator may own an old copy of the whole state.
         let pieces = self.taking.take().map(|it| it.pieces);
-        cycle.blocking_ops().free_in_background(Box::new(pieces));
+        BlockingOps::of(cycle).free_in_background(Box::new(pieces));
         Ok(1)
     }
 

@@ -170,7 +170,7 @@ pub struct BlockingOps {
 }
 
 impl BlockingOps {
-    pub(crate) fn of(agent: AgentId) -> Self {
+    pub(crate) fn new(agent: AgentId) -> Self {
         Self {
             tickets: Tickets::of(agent, Lane::BlockingOps),
             staged: Vec::new(),

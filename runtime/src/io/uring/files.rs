@@ -493,7 +493,7 @@ mod tests {
                 is_patient: false,
             };
             let (mut files, mut held) = (Files::new(1, flushes), AgentFiles::default());
-            let mut ops = FileOps::of(crate::io::AgentId::default());
+            let mut ops = FileOps::new(crate::io::AgentId::default());
             let file = ops.adopt(token).unwrap();
             let region = Region::heap(300);
             let ticket = ops.read(file, region.span(0, 300).unwrap(), 0).unwrap();

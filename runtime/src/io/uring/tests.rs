@@ -19,9 +19,10 @@ use super::{RingBackend, RingSizes, provided::PROVIDED_BUFFERS};
 use crate::{
     cycle::{Cycle, Rng},
     io::{
-        Backend, BlockingOp, Completions as _, Durability, FileAccess, FileToken, Interest,
-        IoQueues, Opening, Outcome, SocketOptions, SocketToken, Ticket, UdpOps as _,
+        Backend, BlockingOp, Durability, FileAccess, FileToken, Interest, IoQueues, Opening,
+        Outcome, Socket, SocketOptions, SocketToken, Ticket,
         blocking::perform,
+        completions,
         plain::{PlainBackend, bind::bind},
         socket::SocketSource,
         ticket::AgentId,
@@ -62,7 +63,7 @@ fn turn<T>(
 ) -> (Vec<(Ticket, Outcome)>, T) {
     backend.collect();
     backend.deliver(queues);
-    let completions = queues.mail.drain();
+    let completions = completions::drain(&mut queues.mail);
     let completions = completions
         .map(|done| (done.ticket, done.outcome))
         .collect();
@@ -132,7 +133,7 @@ fn nothing_overtakes_what_a_full_socket_refused(backend: &mut dyn Backend) {
     let mut queues = queues(AGENT);
     let (_, socket) = turn(backend, &mut queues, |cycle| {
         let token = token(OwnedFd::from(ours));
-        cycle.net.adopt(token, Interest::SendOnly).unwrap()
+        Socket::adopt(cycle.net, token, Interest::SendOnly).unwrap()
     });
     let done = AtomicBool::new(false);
     let (accepted, refusals, arrived) = thread::scope(|scope| {
@@ -145,7 +146,7 @@ fn nothing_overtakes_what_a_full_socket_refused(backend: &mut dyn Backend) {
                 let mut send = |number: u32| {
                     let mut frame = [0; 300];
                     frame[..4].copy_from_slice(&number.to_le_bytes());
-                    cycle.net.send_copy(socket, &frame, None).unwrap()
+                    socket.send_copy(cycle.net, &frame, None).unwrap()
                 };
                 (next..next + SENDS).map(&mut send).collect::<Vec<_>>()
             });
@@ -227,8 +228,8 @@ fn sends_segments_one_by_one_where_the_kernel_does_not(backend: &mut dyn Backend
     let region = Region::heap(10_000);
     let before = backend.work();
     let (_, staged) = turn(backend, &mut queues, |cycle| {
-        let from = cycle.net.adopt(from, Interest::SendOnly).unwrap();
-        cycle.net.adopt(to, Interest::Receive).unwrap();
+        let from = Socket::adopt(cycle.net, from, Interest::SendOnly).unwrap();
+        Socket::adopt(cycle.net, to, Interest::Receive).unwrap();
         // Queue two reads first, so that a ring of four entries has no room for four linked sends.
         let path = path("front");
         let token = open(&path, FileAccess::Buffered, Opening::New { len: 8 });
@@ -242,16 +243,16 @@ fn sends_segments_one_by_one_where_the_kernel_does_not(backend: &mut dyn Backend
         let mut segments = |at, len| {
             region.write(at, &[at as u8; 1]).unwrap();
             let span = region.span(at, len).unwrap();
-            net.send_segments(from, span, 100, address).unwrap()
+            from.send_segments(net, span, 100, address).unwrap()
         };
         let first = [segments(1, 250), segments(300, 300)];
-        let small = net.send_copy(from, b"small", address).unwrap();
+        let small = from.send_copy(net, b"small", address).unwrap();
         let span = region.span(700, 150).unwrap();
         [
             first[0],
             first[1],
             small,
-            net.send_segments(from, span, 100, address).unwrap(),
+            from.send_segments(net, span, 100, address).unwrap(),
         ]
     });
     let mut lens = Vec::new();
@@ -259,8 +260,8 @@ fn sends_segments_one_by_one_where_the_kernel_does_not(backend: &mut dyn Backend
     while lens.len() < 9 {
         backend.collect();
         backend.deliver(&mut queues);
-        lens.extend(queues.mail.datagrams().map(|datagram| datagram.bytes.len()));
-        ends.extend(queues.mail.drain().map(|done| (done.ticket, done.outcome)));
+        lens.extend(completions::datagrams(&queues.mail).map(|datagram| datagram.bytes.len()));
+        ends.extend(completions::drain(&mut queues.mail).map(|done| (done.ticket, done.outcome)));
     }
     assert_eq!(lens, [100, 100, 50, 100, 100, 100, 5, 100, 50]);
     let sends = ends.iter().filter(|(ticket, _)| staged.contains(ticket));
@@ -453,7 +454,7 @@ fn a_datagram_ends_a_park() {
     let (from, to) = (udp(), udp());
     let address = to.local_address();
     turn(&mut backend, &mut queues, |cycle| {
-        cycle.net.adopt(to, Interest::Receive).unwrap();
+        Socket::adopt(cycle.net, to, Interest::Receive).unwrap();
     });
     let fd = from.source.into_os();
     let from = socket2::Socket::from(fd);
@@ -466,7 +467,7 @@ fn a_datagram_ends_a_park() {
     let calls = backend.work().system_calls;
     backend.collect();
     backend.deliver(&mut queues);
-    assert_eq!(queues.mail.datagrams().count(), 1);
+    assert_eq!(completions::datagrams(&queues.mail).count(), 1);
     assert_eq!(backend.work().system_calls, calls, "it came with the park");
     assert_eq!(backend.shared.ring.armed(), 1, "the receive stays armed");
 }
@@ -480,8 +481,8 @@ fn bursts_of_any_length_arrive_in_order() {
     let (from, to) = (udp(), udp());
     let (source, address) = (from.local_address(), to.local_address());
     turn(&mut backend, &mut queues, |cycle| {
-        cycle.net.adopt(to, Interest::Receive).unwrap();
-        cycle.net.adopt(udp(), Interest::Receive).unwrap();
+        Socket::adopt(cycle.net, to, Interest::Receive).unwrap();
+        Socket::adopt(cycle.net, udp(), Interest::Receive).unwrap();
     });
     let from = socket2::Socket::from(from.source.into_os());
     for burst in 0..=4 * PROVIDED_BUFFERS {
@@ -494,8 +495,8 @@ fn bursts_of_any_length_arrive_in_order() {
             backend.park(1_000_000);
             backend.collect();
             backend.deliver(&mut queues);
-            assert!(queues.mail.datagrams().all(|it| it.from == source));
-            arrived.extend(queues.mail.datagrams().map(|it| it.bytes.to_vec()));
+            assert!(completions::datagrams(&queues.mail).all(|it| it.from == source));
+            arrived.extend(completions::datagrams(&queues.mail).map(|it| it.bytes.to_vec()));
         }
         assert_eq!(arrived, sent);
     }

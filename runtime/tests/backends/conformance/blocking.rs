@@ -5,10 +5,12 @@ use std::{net::Ipv4Addr, path::PathBuf, thread};
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _, Rng},
+    cycle::{Cycle, Rng},
     halt::Halt,
     invoker::{CycleStatus, Invoker},
-    io::{BlockingOp, BlockingWorker, FileAccess, Opening, Outcome, plain::PlainBackend},
+    io::{
+        BlockingOp, BlockingOps, BlockingWorker, FileAccess, Opening, Outcome, plain::PlainBackend,
+    },
     mem::RegionMapper,
 };
 
@@ -45,8 +47,7 @@ pub(crate) fn a_slow_look_up_holds_up_no_other_blocking_op(make: Make) {
         let mut seats = ScriptedAgents::new(1, make(Some(counter)));
         let host = "localhost".to_owned();
         let lookup = seats.turn(0, |cycle| {
-            cycle
-                .blocking_ops()
+            BlockingOps::of(cycle)
                 .ask(BlockingOp::Resolve { host })
                 .unwrap()
         });
@@ -76,7 +77,7 @@ pub(crate) fn no_blocking_op_is_lost_when_the_desk_ends(make: Make) {
             },
             BlockingOp::Unlink { path: file },
         ];
-        blocking_ops.map(|blocking_op| cycle.blocking_ops().ask(blocking_op).unwrap())
+        blocking_ops.map(|blocking_op| BlockingOps::of(cycle).ask(blocking_op).unwrap())
     });
     seats.cycle();
     let halt = Halt::new();
@@ -124,8 +125,7 @@ struct ClosingAgent {
 impl ClosingAgent {
     fn ask(&self, which: usize, cycle: &mut Cycle<'_>) {
         let path = self.paths[which].clone();
-        cycle
-            .blocking_ops()
+        BlockingOps::of(cycle)
             .ask(BlockingOp::CreateDirectory { path })
             .unwrap();
     }

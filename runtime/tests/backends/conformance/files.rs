@@ -1,10 +1,12 @@
 //! Conformance tests for durable files, which every backend must pass.
 
 use taranis_runtime::{
-    cycle::CycleIo as _,
     halt::Halt,
     invoker::CycleStatus,
-    io::{BlockingWorker, Durability, File, FileAccess, FsyncWorker, Opening, Outcome, Ticket},
+    io::{
+        BlockingWorker, Durability, File, FileAccess, FileOps, FsyncWorker, Opening, Outcome,
+        Ticket,
+    },
     mem::Region,
     testing::refuse::refusing,
 };
@@ -28,8 +30,10 @@ pub(crate) fn reads_up_to_the_end_and_nothing_beyond(make: Make, ground: &TestFi
         );
         let tickets = seats.turn(0, move |cycle| {
             [
-                cycle.files().read(file, all, 0).unwrap(),
-                cycle.files().read(file, page, 2 * PAGE as u64).unwrap(),
+                FileOps::of(cycle).read(file, all, 0).unwrap(),
+                FileOps::of(cycle)
+                    .read(file, page, 2 * PAGE as u64)
+                    .unwrap(),
             ]
         });
         assert_eq!(
@@ -53,10 +57,9 @@ pub(crate) fn an_allocation_extends_a_file_and_a_write_back_has_no_completion(
     let mut seats = ScriptedAgents::new(1, make(None));
     let file = seats.open(0, &path, FileAccess::Buffered, Opening::Existing);
     let ticket = seats.turn(0, move |cycle| {
-        cycle.files().write_back(file, 0..PAGE as u64);
-        cycle.files().evict(file, 0..PAGE as u64);
-        cycle
-            .files()
+        FileOps::of(cycle).write_back(file, 0..PAGE as u64);
+        FileOps::of(cycle).evict(file, 0..PAGE as u64);
+        FileOps::of(cycle)
             .allocate(file, PAGE as u64..2 * PAGE as u64)
             .unwrap()
     });
@@ -71,8 +74,7 @@ pub(crate) fn a_full_device_is_a_failure_with_its_reason(make: Make, ground: &Te
     let file = seats.open(0, full, FileAccess::Buffered, Opening::Existing);
     let span = Region::heap(PAGE).span(0, PAGE).unwrap();
     let ticket = seats.turn(0, move |cycle| {
-        cycle
-            .files()
+        FileOps::of(cycle)
             .write(file, span, 0, Durability::Taken)
             .unwrap()
     });
@@ -104,10 +106,11 @@ pub(crate) fn refuses_misaligned_direct_access_and_impossible_positions(
     ];
     for (span, at, end) in cases {
         let [wrote, read] = seats.turn(0, move |cycle| {
-            let wrote = cycle
-                .files()
-                .write(file, span.clone(), at, Durability::OnDisk);
-            [wrote.unwrap(), cycle.files().read(file, span, at).unwrap()]
+            let wrote = FileOps::of(cycle).write(file, span.clone(), at, Durability::OnDisk);
+            [
+                wrote.unwrap(),
+                FileOps::of(cycle).read(file, span, at).unwrap(),
+            ]
         });
         for ticket in [wrote, read] {
             assert_eq!(seats.moved(0, ticket).map_err(|failure| failure.errno), end);
@@ -126,8 +129,7 @@ pub(crate) fn a_hole_is_written_and_a_file_grows(make: Make, ground: &TestFileSy
         let span = region.span(0, PAGE).unwrap();
         let at = 10 * PAGE as u64;
         let ticket = seats.turn(0, move |cycle| {
-            cycle
-                .files()
+            FileOps::of(cycle)
                 .write(file, span, at, Durability::OnDisk)
                 .unwrap()
         });
@@ -158,13 +160,12 @@ pub(crate) fn a_released_file_has_ended_everything_staged_before(
         let write = |page| {
             let span = region.span(page * PAGE, PAGE).unwrap();
             let at = (page * PAGE) as u64;
-            cycle
-                .files()
+            FileOps::of(cycle)
                 .write(file, span, at, Durability::OnDisk)
                 .unwrap()
         };
         let writes: Vec<_> = (0..64).map(write).collect();
-        (writes, cycle.files().release(file))
+        (writes, FileOps::of(cycle).release(file))
     });
     assert!(matches!(seats.outcome(0, released), Outcome::Done));
     let bytes = (ground.read)(&path);
@@ -198,7 +199,7 @@ fn stage_flushes(seats: &mut ScriptedAgents, file: File, region: &Region) -> Vec
     let region = region.clone();
     seats.turn(0, move |cycle| {
         let span = |page: usize| region.span(page * PAGE, PAGE).unwrap();
-        let files = &mut cycle.files();
+        let files = &mut FileOps::of(cycle);
         vec![
             files.write(file, span(0), 0, Durability::OnDisk).unwrap(),
             files.write(file, span(1), 0, Durability::Taken).unwrap(),
@@ -229,7 +230,7 @@ pub(crate) fn the_worker_closes_a_released_file(make: Make) {
             .filter_map(|it| it.path().read_link().ok())
             .any(|it| it == path)
     };
-    let released = seats.turn(0, move |cycle| cycle.files().release(file));
+    let released = seats.turn(0, move |cycle| FileOps::of(cycle).release(file));
     assert!(matches!(seats.outcome(0, released), Outcome::Done));
     assert!(is_open());
     let mut theirs = invoker(vec![Box::new(worker)], Halt::new());
@@ -252,7 +253,7 @@ pub(crate) fn a_slow_disk_holds_up_only_who_waits_for_it(make: Make) {
     let other = seats.open(1, other, FileAccess::Buffered, opening);
     let span = region.span(0, PAGE).unwrap();
     let quick = seats.turn(1, move |cycle| {
-        let write = cycle.files().write(other, span, 0, Durability::Taken);
+        let write = FileOps::of(cycle).write(other, span, 0, Durability::Taken);
         write.unwrap()
     });
     assert_eq!(seats.moved(1, quick), Ok(PAGE));
@@ -281,9 +282,8 @@ pub(crate) fn a_patient_file_is_written_where_disks_are_waited_for(make: Make) {
     let token = seats.token(0, &path, FileAccess::Buffered, opening);
     let span = pages().span(0, PAGE).unwrap();
     let write = seats.turn(0, move |cycle| {
-        let file = cycle.files().adopt(token.patient()).unwrap();
-        cycle
-            .files()
+        let file = FileOps::of(cycle).adopt(token.patient()).unwrap();
+        FileOps::of(cycle)
             .write(file, span, 0, Durability::Taken)
             .unwrap()
     });
@@ -311,7 +311,9 @@ pub(crate) fn a_read_that_waits_for_the_disk_blocks_no_agent(make: Make) {
         let file = seats.open(0, &path, FileAccess::Buffered, Opening::Existing);
         let region = Region::heap(2 * PAGE);
         let span = region.span(0, 2 * PAGE).unwrap();
-        let read = seats.turn(0, move |cycle| cycle.files().read(file, span, 0).unwrap());
+        let read = seats.turn(0, move |cycle| {
+            FileOps::of(cycle).read(file, span, 0).unwrap()
+        });
         seats.cycle();
         assert_eq!(seats.ended(0), []);
 

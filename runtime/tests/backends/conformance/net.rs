@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use taranis_runtime::{
-    io::{BlockingOp, Interest, IoFailure, Multicast, Outcome, SocketOptions, UdpOps as _},
+    io::{BlockingOp, Interest, IoFailure, Multicast, Outcome, Socket, SocketOptions},
     mem::Region,
     testing::{ports::free_ports, skip::left_out},
 };
@@ -20,7 +20,7 @@ pub(crate) fn keeps_the_order_of_what_a_turn_sends_on_two_sockets(make: Make) {
         for number in 0..100u32 {
             let socket = if number % 3 == 0 { two } else { one };
             let bytes = number.to_le_bytes();
-            cycle.net.send_copy(socket, &bytes, Some(to)).unwrap();
+            socket.send_copy(cycle.net, &bytes, Some(to)).unwrap();
         }
     });
     let (ones, twos): (Vec<_>, Vec<_>) = seats
@@ -45,7 +45,7 @@ pub(crate) fn a_send_that_fails_fails_alone(make: Make) {
     let (_, to) = seats.bind(0, Interest::Receive);
     let nowhere = "127.0.0.1:0".parse().unwrap();
     let tickets = seats.turn(0, move |cycle| {
-        let mut send = |frame: &[u8], to| cycle.net.send_copy(from, frame, Some(to)).unwrap();
+        let mut send = |frame: &[u8], to| from.send_copy(cycle.net, frame, Some(to)).unwrap();
         [
             send(b"first", to),
             send(b"lost", nowhere),
@@ -71,9 +71,7 @@ pub(crate) fn sends_segments_and_splits_joined_ones(make: Make) {
     let before = seats.work();
     let span = region.span(0, 10_500).unwrap();
     let ticket = seats.turn(0, move |cycle| {
-        cycle
-            .net
-            .send_segments(from, span, 1_000, Some(to))
+        from.send_segments(cycle.net, span, 1_000, Some(to))
             .unwrap()
     });
     assert_eq!(seats.moved(0, ticket), Ok(10_500));
@@ -116,7 +114,7 @@ pub(crate) fn brings_a_group_to_its_members_alone(make: Make) {
     seats.turn(0, move |cycle| {
         for (last, text) in [(39, b"ours"), (41, b"else")] {
             let to = Some(SocketAddr::new(group(last), port));
-            cycle.net.send_copy(from, text, to).unwrap();
+            from.send_copy(cycle.net, text, to).unwrap();
         }
     });
     let mut came = seats.datagrams(0, 3);
@@ -147,8 +145,8 @@ pub(crate) fn carries_empty_datagrams_and_both_families(make: Make) {
         };
         let (at, to) = seats.bind_to(0, local, Interest::Receive).unwrap();
         let tickets = seats.turn(0, move |cycle| {
-            let empty = cycle.net.send_copy(from, b"", Some(to)).unwrap();
-            [empty, cycle.net.send_copy(from, b"x", Some(to)).unwrap()]
+            let empty = from.send_copy(cycle.net, b"", Some(to)).unwrap();
+            [empty, from.send_copy(cycle.net, b"x", Some(to)).unwrap()]
         });
         assert_eq!(tickets.map(|ticket| seats.moved(0, ticket)), [Ok(0), Ok(1)]);
         let came = seats.datagrams(0, 2);
@@ -167,7 +165,7 @@ pub(crate) fn receives_on_more_sockets_than_a_turn_takes(make: Make) {
     let addresses: Vec<_> = bound.iter().map(|(_, address)| *address).collect();
     seats.turn(0, move |cycle| {
         for to in addresses {
-            cycle.net.send_copy(from, b"here", Some(to)).unwrap();
+            from.send_copy(cycle.net, b"here", Some(to)).unwrap();
         }
     });
     let mut came: Vec<_> = seats
@@ -190,9 +188,7 @@ pub(crate) fn takes_a_long_run_of_datagrams_without_loss(make: Make) {
     for run in 0..20u32 {
         seats.turn(0, move |cycle| {
             for number in run * 100..(run + 1) * 100 {
-                cycle
-                    .net
-                    .send_copy(from, &number.to_le_bytes(), Some(to))
+                from.send_copy(cycle.net, &number.to_le_bytes(), Some(to))
                     .unwrap();
             }
         });
@@ -213,18 +209,17 @@ pub(crate) fn a_released_socket_sends_what_was_staged_and_frees_its_port(make: M
         // the socket.
         seats.park();
         let (sent, released) = seats.turn(0, move |cycle| {
-            let sent = cycle
-                .net
-                .send_copy(socket, b"last words", Some(to))
+            let sent = socket
+                .send_copy(cycle.net, b"last words", Some(to))
                 .unwrap();
-            (sent, cycle.net.release(socket))
+            (sent, socket.release(cycle.net))
         });
         assert!(matches!(seats.outcome(0, released), Outcome::Done));
         assert_eq!(seats.moved(0, sent), Ok(10));
         let came = seats.datagrams(0, 1);
         assert_eq!((came[0].socket, came[0].from), (at, address));
         let (again, _) = seats.bind_to(0, address, Interest::Receive).unwrap();
-        seats.turn(0, move |cycle| cycle.net.release(again));
+        seats.turn(0, move |cycle| again.release(cycle.net));
     }
 }
 
@@ -243,20 +238,20 @@ pub(crate) fn a_refused_datagram_is_reported_once_and_the_socket_stays_usable(ma
         token.report_refusals().unwrap();
         let address = token.local_address();
         let socket = seats.turn(0, |cycle| {
-            cycle.net.adopt(token, Interest::Receive).unwrap()
+            Socket::adopt(cycle.net, token, Interest::Receive).unwrap()
         });
         let to = (!is_connected).then_some(peer);
         // Uncollected errors would fill the receive buffer.
         for _ in 0..400 {
             let ticket = seats.turn(0, move |cycle| {
-                cycle.net.send_copy(socket, b"?", to).unwrap()
+                socket.send_copy(cycle.net, b"?", to).unwrap()
             });
             assert_eq!(seats.moved(0, ticket), Ok(1));
             assert_eq!(seats.refusals(0), [socket]);
         }
         let (from, _) = seats.bind_to(0, peer, Interest::SendOnly).unwrap();
         seats.turn(0, move |cycle| {
-            cycle.net.send_copy(from, b"back", Some(address)).unwrap()
+            from.send_copy(cycle.net, b"back", Some(address)).unwrap()
         });
         assert_eq!(seats.datagrams(0, 1)[0].bytes, b"back");
     }
@@ -270,7 +265,7 @@ pub(crate) fn an_agent_that_is_gone_holds_nothing_and_disturbs_nobody(make: Make
     seats.finish(0);
     let (from, _) = seats.bind_to(1, gone, Interest::SendOnly).unwrap();
     seats.turn(1, move |cycle| {
-        cycle.net.send_copy(from, b"mine", Some(address)).unwrap()
+        from.send_copy(cycle.net, b"mine", Some(address)).unwrap()
     });
     let came = seats.datagrams(1, 1);
     assert_eq!((came[0].socket, came[0].from), (socket, gone));
@@ -286,13 +281,13 @@ pub(crate) fn agents_that_are_gone_leave_room_for_the_completions_of_others(make
             .collect();
         seats.turn(4, move |cycle| {
             for to in bound {
-                cycle.net.send_copy(own, b"unread", Some(to)).unwrap();
+                own.send_copy(cycle.net, b"unread", Some(to)).unwrap();
             }
         });
         seats.finish(gone);
     }
     seats.turn(4, move |cycle| {
-        cycle.net.send_copy(own, b"mine", Some(address)).unwrap()
+        own.send_copy(cycle.net, b"mine", Some(address)).unwrap()
     });
     assert_eq!(seats.datagrams(4, 1)[0].bytes, b"mine");
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use taranis_runtime::{
-    io::{BlockingOp, BlockingOps, CompletionQueue, Completions as _, Outcome, Ticket},
+    io::{BlockingOp, BlockingOps, CompletionQueue, Outcome, Ticket, completions},
     mem::{Region, RegionMapper},
 };
 
@@ -103,7 +103,7 @@ impl Logs {
             let (Arrival::Mapping(ticket) | Arrival::Touching(ticket, _)) = arrival else {
                 continue;
             };
-            let Some(outcome) = mail.take_outcome(*ticket) else {
+            let Some(outcome) = completions::take_outcome(mail, *ticket) else {
                 continue;
             };
             *arrival = match (&*arrival, outcome) {

@@ -34,7 +34,9 @@ use std::{cell::Cell, collections::VecDeque, sync::Arc, thread};
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
-    cycle::{Cycle, CycleIo as _},
+    cycle::{Cycle, Queues},
+    heartbeat::Heartbeats,
+    io::BlockingOps,
     log_limiter::LogLimiter,
     mem::{
         RegionMapper,
@@ -215,20 +217,20 @@ impl ClientConductor {
 
     fn turn_in(&mut self, cycle: &mut Cycle<'_>) -> WorkStatus {
         if self.core.stand_in.is_none() {
-            self.core.register_client(cycle.waker_registry());
+            self.core.register_client(WakerRegistry::of(cycle));
             let stand_in = StandInTimestamp::never();
-            cycle.heartbeats().keep(stand_in.writer(&self.core.link));
+            Heartbeats::of(cycle).keep(stand_in.writer(&self.core.link));
             self.core.stand_in = Some(stand_in);
             // The driver times a client out only after its first command, so an agent may start at any time.
             if !self.core.has_run {
                 self.core.liveness.restart(cycle.now.mono_ns);
             }
         }
-        let queues = cycle.queues();
+        let queues = Queues::of(cycle);
         self.core
             .logs
             .take_arrivals(queues.mail, queues.blocking_ops);
-        self.turn_with(cycle.now, Mapper::Later(cycle.blocking_ops()))
+        self.turn_with(cycle.now, Mapper::Later(BlockingOps::of(cycle)))
     }
 
     fn turn_with(&mut self, now: Now, mut mapper: Mapper<'_>) -> WorkStatus {

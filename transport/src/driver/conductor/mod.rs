@@ -24,9 +24,9 @@ mod wake_slots;
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     halt::{Cause, with_cause},
-    io::{Completions as _, Outcome},
+    io::{BlockingOps, Outcome, completions::drain},
     readiness::{Readiness, Schedule, wake_others},
     scheduler::{Depth, Probe},
     wakers::WakerRegistry,
@@ -271,8 +271,8 @@ impl Agent for DriverConductor {
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.take_time(cycle.now);
         self.parts.stall.measure(cycle.now.mono_ns);
-        self.completions.extend(cycle.mail.drain());
-        let mut work = self.on_timer(cycle.waker_registry());
+        self.completions.extend(drain(cycle.mail));
+        let mut work = self.on_timer(WakerRegistry::of(cycle));
         work += self.commands.poll(
             &mut self.context,
             &mut self.components,
@@ -283,7 +283,7 @@ impl Agent for DriverConductor {
         let (context, components) = (&mut self.context, &mut self.components);
         work += components.poll_names(context, cycle, &mut self.completions)?;
         if work > 0 {
-            components.clients().report_polled(cycle.waker_registry());
+            components.clients().report_polled(WakerRegistry::of(cycle));
             if cycle.probe().depth == Depth::Brief {
                 wake_others(cycle.wake);
             }
@@ -291,10 +291,10 @@ impl Agent for DriverConductor {
         work += components.visit(context, cycle.probe());
         work += context
             .prefaults
-            .poll(cycle.blocking_ops(), &mut self.completions);
+            .poll(BlockingOps::of(cycle), &mut self.completions);
         context.to_sender.flush();
         context.to_receiver.flush();
-        context.logs.flush(cycle.blocking_ops());
+        context.logs.flush(BlockingOps::of(cycle));
         let due_ns = Schedule::of(components)
             .exact_ns
             .min(context.visits.deadline_ns());

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use taranis_runtime::{
     config::Setting as _,
     cycle::Cycle,
-    io::{Full, NetOut, Outcome, Run, Socket, Ticket, UdpOps as _},
+    io::{Full, NetOut, Outcome, Run, Socket, Ticket},
     mem::Span,
 };
 
@@ -208,12 +208,12 @@ impl Links {
         } = self;
         let ticket = match way(shared, handshakes, target, recipient, (1, demand)) {
             Way::None => return Ok(None),
-            Way::Plain => net.send_copy(socket, frame, to)?,
+            Way::Plain => socket.send_copy(net, frame, to)?,
             Way::Sealed(sealer) => {
                 let datagram = &mut self.scratch[..frame.len() + OVERHEAD];
                 datagram[HEADER..][..frame.len()].copy_from_slice(frame);
                 sealer.seal(datagram);
-                let ticket = net.send_copy(socket, datagram, to)?;
+                let ticket = socket.send_copy(net, datagram, to)?;
                 self.pool.on_queued(ticket, datagram.len());
                 shared
                     .reporter

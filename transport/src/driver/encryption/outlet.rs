@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use taranis_runtime::{
-    io::{Full, NetOut, Run, Socket, Ticket, UdpOps as _},
+    io::{Full, NetOut, Run, Socket, Ticket, net::remaining_sends},
     mem::Span,
 };
 
@@ -54,7 +54,7 @@ impl<'a> Outlet<'a> {
     /// Returns how many more sends can be queued in this duty cycle.
     #[inline]
     pub(crate) fn remaining(&self) -> usize {
-        self.net.remaining()
+        remaining_sends(self.net)
     }
 
     /// Queues a copy of a small frame.
@@ -87,7 +87,7 @@ impl<'a> Outlet<'a> {
         demand: Demand,
     ) -> Result<Option<Ticket>, Full> {
         match &mut self.links {
-            None => self.net.send_copy(socket, frame, to).map(Some),
+            None => socket.send_copy(self.net, frame, to).map(Some),
             Some(links) => links.send_copy(self.net, frame, (socket, to), (self.recipient, demand)),
         }
     }
@@ -154,7 +154,7 @@ pub(super) fn queue_run(
     (socket, to): (Socket, Option<SocketAddr>),
 ) -> Result<Ticket, Full> {
     match segment {
-        Some(segment) => net.send_segments(socket, span.clone(), segment, to),
-        None => net.send(socket, span.clone(), to),
+        Some(segment) => socket.send_segments(net, span.clone(), segment, to),
+        None => socket.send(net, span.clone(), to),
     }
 }

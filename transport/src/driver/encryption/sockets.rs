@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use taranis_runtime::io::{NetOut, Socket, SocketToken, UdpOps as _};
+use taranis_runtime::io::{NetOut, Socket, SocketToken, net::remaining_sends};
 
 use super::{
     MS, Route,
@@ -153,7 +153,7 @@ impl Sockets {
 /// Queues a datagram that carries no frames, and returns whether it did. Such datagrams leave room
 /// in the send queue for a stream, so that a flood of handshakes cannot crowd it out.
 pub(super) fn post(net: &mut NetOut, (socket, to, _): Route, datagram: &[u8]) -> bool {
-    net.remaining() > DESTINATIONS_MAX && net.send_copy(socket, datagram, Some(to)).is_ok()
+    remaining_sends(net) > DESTINATIONS_MAX && socket.send_copy(net, datagram, Some(to)).is_ok()
 }
 
 /// Seals a datagram of the link itself, and returns whether it was queued.

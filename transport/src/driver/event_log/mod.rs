@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use taranis_runtime::{
     cycle::Cycle,
-    io::{Completions as _, Datagram, Run, UdpOps as _},
+    io::{Datagram, Run, completions, net::peek_staged},
     mem::{Span, Word64},
 };
 
@@ -183,10 +183,10 @@ impl EventLog {
     #[cold]
     pub(super) fn frames(&self, cycle: &Cycle<'_>) {
         let now_ns = cycle.now.mono_ns;
-        for run in cycle.mail.runs() {
+        for run in completions::runs(cycle.mail) {
             self.run_in(run, now_ns);
         }
-        cycle.net.peek_staged(&mut [0; CAPTURED], |head, len, to| {
+        peek_staged(cycle.net, &mut [0; CAPTURED], |head, len, to| {
             self.frame(OUTGOING, (head, len), to, now_ns);
         });
     }

@@ -3,7 +3,7 @@
 
 use taranis_runtime::{
     cycle::Cycle,
-    io::{Interest, UdpOps as _},
+    io::{Interest, Socket},
 };
 
 use super::{
@@ -172,7 +172,7 @@ impl Receiver {
             Some(ReceiveControl::Explicit(_)) | None => None,
         };
         let addresses = Addresses::of(&seed.socket, group);
-        match cycle.net.adopt(seed.socket, Interest::Receive) {
+        match Socket::adopt(cycle.net, seed.socket, Interest::Receive) {
             Ok(socket) => {
                 let mut destination =
                     Destination::new(seed.registration_id, socket, seed.control, seed.ttl);
@@ -185,7 +185,7 @@ impl Receiver {
                     if let Some(links) = &mut self.links {
                         links.remove_socket(old.socket);
                     }
-                    cycle.net.release(old.socket);
+                    old.socket.release(cycle.net);
                 }
                 if let Some((links, protection)) = self.links.as_mut().zip(seed.protection) {
                     links.add_socket(socket, protection, addresses);
@@ -243,7 +243,7 @@ impl Receiver {
             if let Some(links) = &mut self.links {
                 links.remove_socket(one.socket);
             }
-            cycle.net.release(one.socket)
+            one.socket.release(cycle.net)
         };
         self.closing.push(Closing {
             tickets: gone.into_iter().map(release).collect(),

@@ -3,9 +3,9 @@
 use std::mem;
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{Completions as _, Datagram, Run, Socket},
-    wakers::descriptor::wake_listeners,
+    cycle::Cycle,
+    io::{Datagram, Run, Socket, completions},
+    wakers::{WakerRegistry, descriptor::wake_listeners},
 };
 
 use super::{
@@ -35,7 +35,7 @@ impl Receiver {
         let mut stamped = self.stamped.take();
         let (mut links, mut scratch) = (self.links.take(), mem::take(&mut self.opened));
         let mut net = Outlet::new(cycle.net, links.as_deref_mut());
-        for (run, arrived_ns) in cycle.mail.timed_runs() {
+        for (run, arrived_ns) in completions::timed_runs(cycle.mail) {
             let mut left = Some(run);
             while let Some(run) = left {
                 let (taken, opened) = net.open(run, &mut scratch);
@@ -56,7 +56,7 @@ impl Receiver {
         (self.links, self.opened, self.stamped) = (links, scratch, stamped);
         self.system.bytes_received.add(bytes as i64);
         if mem::take(&mut self.has_new_data) {
-            wake_listeners(cycle.waker_registry());
+            wake_listeners(WakerRegistry::of(cycle));
         }
         received
     }

@@ -23,7 +23,7 @@ use crate::{
         DataDatagram, ErrorFrame, GroupTag, Nak, ResponseSetup, Rttm, StatusMessage, StreamState,
         limits::{FRAME_ALIGNMENT, MAX_ERROR_FRAME_LENGTH},
     },
-    log::{Gap, GapScanner, Inserted, Inserter, LogBuffer, LogError, Places as _, StatusWriter},
+    log::{Gap, GapScanner, Inserted, Inserter, LogBuffer, LogError, Place, StatusWriter},
 };
 
 /// The error code that means that a subscriber has rejected the image.
@@ -480,7 +480,7 @@ impl Image {
         now_ns: i64,
     ) {
         let shape = *self.inserter.shape();
-        let place = shape.place(position);
+        let place = Place::of(&shape, position);
         let message = StatusMessage {
             flags: if self.state.signals_eos() {
                 StatusMessage::FLAG_EOS
@@ -531,7 +531,7 @@ impl Image {
         while control_sender.net.remaining() >= 2 * self.connections.len().max(1)
             && let Some((range, is_new)) = self.repairs.next_later(first.end, now_ns)
         {
-            let place = shape.place(range.start);
+            let place = Place::of(&shape, range.start);
             let later = Gap {
                 term_id: place.term_id,
                 term_offset: place.offset,

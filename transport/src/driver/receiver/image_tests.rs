@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use taranis_runtime::{
-    io::{Run, Socket, UdpOps as _},
+    io::{Run, Socket, net::remaining_sends},
     mem::{Region, Word64},
     testing::held::HeldNet,
 };
@@ -168,8 +168,8 @@ impl Fixture {
     fn leave_room(&mut self, frames: usize) {
         let socket = self.held_io.socket();
         let net = &mut self.held_io.net;
-        while net.remaining() > frames {
-            net.send_copy(socket, &[0], Some(source(FIRST))).unwrap();
+        while remaining_sends(net) > frames {
+            socket.send_copy(net, &[0], Some(source(FIRST))).unwrap();
         }
     }
 

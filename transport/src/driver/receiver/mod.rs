@@ -40,7 +40,7 @@ use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
-    io::{Completion, Completions as _, Outcome, Socket, Ticket, UdpOps as _},
+    io::{Completion, Outcome, Socket, Ticket, completions, net::remaining_sends},
     readiness::{wake_when_idle, wake_when_idle_from},
     scheduler::{Depth, Probe},
 };
@@ -138,7 +138,7 @@ impl Receiver {
         for Completion {
             ticket,
             mut outcome,
-        } in cycle.mail.drain()
+        } in completions::drain(cycle.mail)
         {
             if let Some(links) = &mut self.links {
                 links.on_completion(ticket, &mut outcome);
@@ -196,7 +196,7 @@ impl Receiver {
         let now_ns = cycle.now.mono_ns;
         let mut work = 0;
         for _ in 0..self.agenda.begin_visits(cycle.probe()) {
-            if cycle.net.remaining() == 0 {
+            if remaining_sends(cycle.net) == 0 {
                 break;
             }
             self.agenda.visit_next(|id, _| {

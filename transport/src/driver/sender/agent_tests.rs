@@ -7,11 +7,11 @@ use crossbeam_channel::{Receiver, Sender as Channel, unbounded};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     clock::Now,
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     invoker::Invoker,
     io::{
-        BlockingOp, Completions as _, Interest, Outcome, Socket, SocketOptions, SocketToken,
-        UdpOps as _, Wake,
+        BlockingOp, BlockingOps, Interest, Outcome, Socket, SocketOptions, SocketToken, Wake,
+        completions, net::remaining_sends,
     },
     mem::{Region, Word64},
     scheduler::{Depth, Probe},
@@ -59,12 +59,14 @@ impl Agent for Binder {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         let (local, options) = (self.local, SocketOptions::UNICAST);
         let blocking_op = BlockingOp::Bind { local, options };
-        cycle.blocking_ops().ask(blocking_op).map_err(Fault::stop)?;
+        BlockingOps::of(cycle)
+            .ask(blocking_op)
+            .map_err(Fault::stop)?;
         Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        for completion in cycle.mail.drain() {
+        for completion in completions::drain(cycle.mail) {
             if let Outcome::Socket(token) = completion.outcome {
                 self.token.send(token).map_err(Fault::stop)?;
             }
@@ -95,20 +97,16 @@ impl Agent for Peer {
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.binder.do_work(cycle)?;
         if let Ok(token) = self.tokens.try_recv() {
-            self.socket = Some(
-                cycle
-                    .net
-                    .adopt(token, Interest::Receive)
-                    .map_err(Fault::stop)?,
-            );
+            self.socket =
+                Some(Socket::adopt(cycle.net, token, Interest::Receive).map_err(Fault::stop)?);
         }
-        for datagram in cycle.mail.datagrams() {
+        for datagram in completions::datagrams(cycle.mail) {
             let bytes = datagram.bytes.to_vec();
             self.incoming.send(bytes).map_err(Fault::stop)?;
         }
         if let Some(socket) = self.socket {
             for frame in self.outgoing.try_iter() {
-                let sent = cycle.net.send_copy(socket, &frame, Some(self.to));
+                let sent = socket.send_copy(cycle.net, &frame, Some(self.to));
                 sent.map_err(Fault::stop)?;
             }
         }
@@ -161,8 +159,8 @@ fn thread(place: &mut Place, agents: Vec<Box<dyn Agent>>) -> Vec<Invoker> {
 /// the work count.
 fn send(sender: &mut Sender, held_io: &mut HeldNet, room: usize, mono_ns: i64) -> usize {
     let socket = sender.endpoints.get(ENDPOINT.0).unwrap().socket;
-    while held_io.net.remaining() > room {
-        held_io.net.send_copy(socket, &[0], None).unwrap();
+    while remaining_sends(&held_io.net) > room {
+        socket.send_copy(&mut held_io.net, &[0], None).unwrap();
     }
     let now = Now {
         mono_ns,
@@ -434,7 +432,7 @@ fn a_duty_cycle_that_fills_the_send_queue_counts_as_work() {
         appender.offer(&[5; 1_000], i64::MAX).unwrap();
     }
     assert!(send(&mut sender, &mut held_io, 1, 0) > 0);
-    assert_eq!(held_io.net.remaining(), 0);
+    assert_eq!(remaining_sends(&held_io.net), 0);
 }
 
 /// Returns the session ids of the SETUP frames sent in three duty cycles. In each cycle, the send

@@ -5,7 +5,7 @@ use std::{mem, net::SocketAddr};
 
 use taranis_runtime::{
     cycle::Cycle,
-    io::{Completions as _, Datagram},
+    io::{Datagram, completions},
 };
 
 use super::{
@@ -43,7 +43,7 @@ impl Sender {
         let (mut links, mut scratch) = (self.links.take(), mem::take(&mut self.opened));
         let mut net = Outlet::new(cycle.net, links.as_deref_mut());
         let mut received = 0;
-        for run in cycle.mail.runs() {
+        for run in completions::runs(cycle.mail) {
             let mut left = Some(run);
             while let Some(run) = left {
                 let (taken, opened) = net.open(run, &mut scratch);

@@ -31,8 +31,8 @@ use taranis_runtime::{
     cycle::Cycle,
     idmap::IdMap,
     io::{
-        Completion, Completions as _, Interest, NetOut, Outcome, Socket, Ticket, UdpOps as _, Wake,
-        ticket_key,
+        Completion, Interest, NetOut, Outcome, Socket, Ticket, Wake, completions,
+        net::remaining_sends, ticket_key,
     },
     readiness::{wake_when_idle, wake_when_idle_from},
     scheduler::{Depth, Probe},
@@ -159,12 +159,12 @@ impl Sender {
     }
 
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) {
-        self.take_refusals(cycle.mail.refused_sockets());
+        self.take_refusals(completions::refused_sockets(cycle.mail));
         let is_brief = self.is_brief(cycle.probe());
         for Completion {
             ticket,
             mut outcome,
-        } in cycle.mail.drain()
+        } in completions::drain(cycle.mail)
         {
             if let Some(links) = &mut self.links {
                 links.on_completion(ticket, &mut outcome);
@@ -304,7 +304,7 @@ impl Sender {
             SendTarget::Manual | SendTarget::Dynamic => None,
         };
         let addresses = Addresses::of(&seed.socket, to);
-        match cycle.net.adopt(seed.socket, Interest::Receive) {
+        match Socket::adopt(cycle.net, seed.socket, Interest::Receive) {
             Ok(socket) => {
                 let ids = (seed.id, socket);
                 let (group, count) = (seed.group, seed.destination_count);
@@ -314,7 +314,7 @@ impl Sender {
                     if let Some(links) = &mut self.links {
                         links.remove_socket(old.socket);
                     }
-                    cycle.net.release(old.socket);
+                    old.socket.release(cycle.net);
                     endpoint = old;
                     endpoint.socket = socket;
                 }
@@ -404,10 +404,10 @@ impl Sender {
     /// Visits the streams that may have something to send, and returns the number of sends queued.
     /// If the send queue fills up, the remaining streams come first in the next duty cycle.
     fn send(&mut self, net: &mut NetOut, wake: &mut Wake, probe: Probe) -> usize {
-        let (now, room) = (probe.now, net.remaining());
+        let (now, room) = (probe.now, remaining_sends(net));
         let (is_brief, mut is_crowded_out) = (self.is_brief(probe), false);
         for _ in 0..self.agenda.begin_visits(probe) {
-            let before = net.remaining();
+            let before = remaining_sends(net);
             if before == 0 || is_crowded_out {
                 break;
             }
@@ -439,7 +439,7 @@ impl Sender {
                 }
                 // A stream needs room in the send queue for all of its destinations at once. If
                 // earlier streams left too little, it goes first in the next duty cycle.
-                is_crowded_out = next.is_err() && before < room && net.remaining() == before;
+                is_crowded_out = next.is_err() && before < room && remaining_sends(net) == before;
                 next.unwrap_or(if is_crowded_out {
                     Next::First
                 } else {
@@ -450,7 +450,7 @@ impl Sender {
         if self.agenda.has_backlog() {
             wake.at(now.mono_ns);
         }
-        room - net.remaining()
+        room - remaining_sends(net)
     }
 
     /// Returns whether commands, and whatever follows a completed send, may wait. Encryption needs all
@@ -495,7 +495,7 @@ impl Sender {
                     links.remove_socket(endpoint.socket);
                 }
                 self.closing
-                    .push((cycle.net.release(endpoint.socket), endpoint.id));
+                    .push((endpoint.socket.release(cycle.net), endpoint.id));
             }
             !is_over
         });

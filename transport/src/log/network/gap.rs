@@ -2,7 +2,7 @@
 //! §4.8).
 
 use crate::log::{
-    Places as _,
+    Place,
     frame::{FRAME_ALIGNMENT, aligned},
     shape::Shape,
     term::Terms,
@@ -57,9 +57,9 @@ impl GapScanner {
             };
         }
         let shape = self.shape();
-        let place = shape.place(rebuild_position);
+        let place = Place::of(shape, rebuild_position);
         let limit = if shape.same_term(rebuild_position, hwm_position) {
-            shape.place(hwm_position).offset
+            Place::of(shape, hwm_position).offset
         } else {
             shape.term_length()
         };

@@ -3,7 +3,7 @@
 
 use super::gap::Gap;
 use crate::log::{
-    Places as _,
+    Place,
     frame::{FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, Source, TYPE_PAD, frame_length},
     shape::{PARTITIONS, Shape},
     term::Terms,
@@ -65,7 +65,7 @@ impl Inserter {
     /// Like [`Self::insert`], for a caller that has already parsed the frames. `room` is the term
     /// space that they occupy, including padding that is not transmitted.
     pub(crate) fn insert_frames(&mut self, position: i64, packet: &[u8], room: i32) -> Inserted {
-        let place = self.shape().place(position);
+        let place = Place::of(self.shape(), position);
         let left = self.shape().left_in_term(position);
         let fits = !packet.is_empty()
             && packet.len() <= left as usize
@@ -147,7 +147,7 @@ impl Inserter {
         else {
             return false;
         };
-        let place = self.shape().place(position);
+        let place = Place::of(self.shape(), position);
         let term = self.terms.term(place.partition);
         if !term.is_unwritten(place.offset, end) {
             return false;

@@ -5,7 +5,7 @@ use taranis_runtime::mem::Span;
 
 use super::filler::FILLER;
 use crate::log::{
-    Places as _,
+    Place,
     frame::{self, HEADER_LENGTH, TYPE_PAD, aligned},
     shape::Shape,
     term::Terms,
@@ -59,7 +59,7 @@ impl Scanner {
     /// frame is sent in full if it fits, and ends its datagram.
     #[inline]
     pub(crate) fn scan_datagram(&self, position: i64, limit: i32) -> (Available, bool) {
-        let place = self.shape().place(position);
+        let place = Place::of(self.shape(), position);
         let term = self.terms.term(place.partition);
         let limit = limit.min(self.shape().term_length() - place.offset);
         let mut length = 0;
@@ -101,7 +101,7 @@ impl Scanner {
     /// from another core's cache or from memory.
     #[inline]
     pub(crate) fn prefetch(&self, position: i64) {
-        let place = self.shape().place(position);
+        let place = Place::of(self.shape(), position);
         self.terms.term(place.partition).prefetch(place.offset);
     }
 

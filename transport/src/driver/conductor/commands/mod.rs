@@ -10,9 +10,10 @@ pub(crate) mod reply;
 pub(super) mod work;
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{BlockingOp, Outcome, Ticket},
-    mem::ring::mpsc::Consumer,
+    cycle::Cycle,
+    io::{BlockingOp, BlockingOps, Outcome, Ticket},
+    mem::{RegionMapper, ring::mpsc::Consumer},
+    wakers::WakerRegistry,
 };
 
 use super::{
@@ -126,7 +127,7 @@ impl Commands {
         };
         match &work.waiting {
             WaitReason::Room(blocking_op) => {
-                if let Ok(ticket) = cycle.blocking_ops().ask(blocking_op.clone()) {
+                if let Ok(ticket) = BlockingOps::of(cycle).ask(blocking_op.clone()) {
                     work.waiting = WaitReason::Outcome(ticket);
                 }
                 None
@@ -253,8 +254,8 @@ fn proceed(
     mut progress: Result<Progress, Refusal>,
 ) -> Option<PendingCommand> {
     let now_ms = context.now_ms();
-    let names = cycle.names();
-    let mut ask = |blocking_op: BlockingOp| match cycle.blocking_ops().ask(blocking_op.clone()) {
+    let names = RegionMapper::of(cycle);
+    let mut ask = |blocking_op: BlockingOp| match BlockingOps::of(cycle).ask(blocking_op.clone()) {
         Ok(ticket) => WaitReason::Outcome(ticket),
         Err(_) => WaitReason::Room(blocking_op),
     };
@@ -286,7 +287,7 @@ fn proceed(
     };
     components
         .clients()
-        .check_waker(cycle.waker_registry(), request.client_id);
+        .check_waker(WakerRegistry::of(cycle), request.client_id);
     next.map(|(step, waiting)| PendingCommand {
         since_ns: cycle.now.mono_ns,
         request,

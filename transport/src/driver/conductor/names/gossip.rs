@@ -8,10 +8,10 @@ use std::{
 
 use taranis_runtime::{
     agent::Fault,
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     io::{
-        BlockingOp, Completions as _, Datagram, Interest, Outcome, Socket, SocketOptions, Ticket,
-        UdpOps as _, is_network_ticket, net::SMALL_SEND_BYTES,
+        BlockingOp, BlockingOps, Datagram, Interest, Outcome, Socket, SocketOptions, Ticket,
+        completions, is_network_ticket, net::SMALL_SEND_BYTES,
     },
 };
 
@@ -250,9 +250,7 @@ impl Gossip {
             State::Open(socket) => socket,
             State::ToBind => {
                 let (local, options) = (self.interface, SocketOptions::UNICAST);
-                if let Ok(ticket) = cycle
-                    .blocking_ops()
-                    .ask(BlockingOp::Bind { local, options })
+                if let Ok(ticket) = BlockingOps::of(cycle).ask(BlockingOp::Bind { local, options })
                 {
                     self.socket = State::Binding(ticket);
                 }
@@ -327,7 +325,7 @@ impl Gossip {
         let bound = socket.local_address();
         self.gossip_cache.set_own_address(bound);
         let addresses = Addresses::of(&socket, None);
-        let adopted = cycle.net.adopt(socket, Interest::Receive);
+        let adopted = Socket::adopt(cycle.net, socket, Interest::Receive);
         let socket = adopted.map_err(Fault::stop)?;
         self.socket = State::Open(socket);
         if let Some((links, protection)) = self.links.as_mut().zip(context.policy.of_gossip()) {
@@ -348,7 +346,7 @@ impl Gossip {
     ) -> usize {
         let (mut net, mut scratch) = (Outlet::new(cycle.net, links), mem::take(&mut self.opened));
         let mut heard = 0;
-        for run in cycle.mail.runs() {
+        for run in completions::runs(cycle.mail) {
             let mut left = Some(run);
             while let Some(run) = left {
                 let (taken, opened) = net.open(run, &mut scratch);

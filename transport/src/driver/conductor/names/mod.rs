@@ -20,8 +20,8 @@ use std::net::IpAddr;
 
 use taranis_runtime::{
     agent::Fault,
-    cycle::{Cycle, CycleIo as _},
-    io::{BlockingOp, Outcome, Ticket},
+    cycle::Cycle,
+    io::{BlockingOp, BlockingOps, Outcome, Ticket},
     readiness::Readiness,
     scheduler::Probe,
 };
@@ -281,7 +281,7 @@ impl Names {
         match self.resolution_method(context, &host) {
             ResolutionMethod::Known(ip) => self.on_found(context, peers, &host, &[ip]),
             ResolutionMethod::Unresolvable(why) => self.on_lost(context, peers, &host, why),
-            ResolutionMethod::Ask(blocking_op) => match cycle.blocking_ops().ask(blocking_op) {
+            ResolutionMethod::Ask(blocking_op) => match BlockingOps::of(cycle).ask(blocking_op) {
                 Ok(ticket) => {
                     self.look_ups.begin(host, ticket, now_ns);
                     cycle.wake.at(now_ns + MAX_SLEEP_NS);

@@ -7,8 +7,8 @@
 use std::{collections::VecDeque, net::IpAddr};
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{BlockingOp, Outcome, Ticket},
+    cycle::Cycle,
+    io::{BlockingOp, BlockingOps, Outcome, Ticket},
 };
 
 use super::{Peers, lookups::LookUps, own_address::OwnAddress};
@@ -178,8 +178,7 @@ impl Rebinding {
             None => BlockingOp::ListInterfaces,
         };
         // If the queue is full, the next round makes up for it.
-        self.in_progress = cycle
-            .blocking_ops()
+        self.in_progress = BlockingOps::of(cycle)
             .ask(operation)
             .ok()
             .map(|it| (it, step));

@@ -2,8 +2,9 @@
 //! image exists (spec 03 §4.4, 04 §2.11).
 
 use taranis_runtime::{
-    cycle::{Cycle, CycleIo as _},
-    io::{Outcome, Ticket},
+    cycle::Cycle,
+    io::{BlockingOps, Outcome, Ticket},
+    mem::RegionMapper,
     readiness::Readiness,
     scheduler::Probe,
 };
@@ -94,8 +95,8 @@ impl ImageRequests {
             len,
             is_sparse: new.subscription.params.is_sparse,
         };
-        let created = context.create_log(log, cycle.names());
-        match created.map(|blocking_op| cycle.blocking_ops().ask(blocking_op)) {
+        let created = context.create_log(log, RegionMapper::of(cycle));
+        match created.map(|blocking_op| BlockingOps::of(cycle).ask(blocking_op)) {
             Ok(Ok(ticket)) => self.mapping.push(Mapping {
                 request,
                 correlation_id,

@@ -15,7 +15,7 @@ use taranis_runtime::{
 use crate::{
     driver::conductor::completions::Completions,
     log::{
-        LogBuffer, Places as _,
+        LogBuffer, Place,
         prefault::{Extent, PAGE, Prefault},
     },
 };
@@ -74,7 +74,7 @@ impl Prefaults {
         let origin = position - position % PAGE as i64;
         let is_whole = !log.constants().sparse && (!self.is_disabled || self.is_huge);
         let extent = Extent {
-            start: log.shape().file_offset(log.shape().place(origin)),
+            start: Place::of(log.shape(), origin).file_offset(log.shape()),
             len: if is_whole { prefault.terms().len() } else { 0 },
             is_huge: self.is_huge,
         };

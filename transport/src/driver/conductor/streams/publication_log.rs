@@ -18,7 +18,7 @@ use crate::{
             counters::{AllocatedCounter, Batch},
         },
     },
-    log::{Cleaner, Constants, LogBuffer, Places as _, StatusWriter, Tails, Unblocker},
+    log::{self, Cleaner, Constants, LogBuffer, StatusWriter, Tails, Unblocker},
     uri::PublicationParams,
 };
 
@@ -220,7 +220,10 @@ impl PublicationLog {
     /// zeroed.
     fn is_clean_for(&self, limit: i64) -> bool {
         let shape = self.log.shape();
-        let (limited, cleaned) = (shape.place(limit), shape.place(self.cleaner.position()));
+        let (limited, cleaned) = (
+            log::Place::of(shape, limit),
+            log::Place::of(shape, self.cleaner.position()),
+        );
         // The limit may lie beyond the last term, in which case its term count has wrapped.
         let terms_apart = limited.term_count.wrapping_sub(cleaned.term_count);
         let is_at_term_start = cleaned.offset == 0;

@@ -6,10 +6,11 @@ use std::{net::SocketAddr, sync::Arc};
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
-    cycle::{Cycle, CycleIo as _},
+    cycle::Cycle,
     io::Socket,
     mem::Word64,
     scheduler::Probe,
+    wakers::WakerRegistry,
 };
 
 use super::fair_queue::FairQueue;
@@ -116,7 +117,7 @@ impl WorkerQueues {
 
     pub(super) fn wake_worker(&mut self, cycle: &Cycle<'_>) {
         if std::mem::take(&mut self.needs_wake) {
-            cycle.waker_registry().wake_helpers();
+            WakerRegistry::of(cycle).wake_helpers();
         }
     }
 }

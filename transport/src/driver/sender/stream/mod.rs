@@ -31,8 +31,7 @@ use crate::{
         limits::{HEARTBEAT_INTERVAL_NS, SETUP_INTERVAL_NS},
     },
     log::{
-        LogBuffer, LogError, Places as _, Scanner, Shape, Status, Tails,
-        append::notice::AppendNotice,
+        LogBuffer, LogError, Place, Scanner, Shape, Status, Tails, append::notice::AppendNotice,
     },
 };
 
@@ -301,7 +300,7 @@ impl Stream {
             return Ok(());
         }
         let shape = self.shape();
-        let place = shape.place(self.position);
+        let place = Place::of(&shape, self.position);
         let mut flags = if endpoint.group { Setup::FLAG_GROUP } else { 0 };
         if matches!(self.settings.role, Role::Requests { .. }) {
             flags |= Setup::FLAG_SEND_RESPONSE;
@@ -447,7 +446,7 @@ impl Stream {
         if !self.was_connected || !is_due || !self.flights.is_empty() {
             return Ok(());
         }
-        let place = self.shape().place(self.position);
+        let place = Place::of(&self.shape(), self.position);
         let state = if self.status.is_publication_revoked() {
             StreamState::Revoked
         } else if has_ended {

@@ -15,7 +15,7 @@ use crate::{
         },
     },
     frame::{Nak, limits::max_message_length},
-    log::Places as _,
+    log::Place,
 };
 
 /// The maximum number of datagrams retransmitted per publication and duty cycle.
@@ -108,7 +108,7 @@ impl Stream {
         if due.is_begin {
             out.system.retransmits_sent.increment();
             self.events.note(Code::Resend, now_ns, || {
-                let place = self.shape().place(position);
+                let place = Place::of(&self.shape(), position);
                 StreamEvent::Resend {
                     term_id: place.term_id,
                     term_offset: place.offset,
