@@ -78,7 +78,7 @@ impl Recorder {
 
     /// Counts the requests before `number` that have no reply as lost, and ends their latencies.
     /// If your service answers in order, call this before you record each reply.
-    pub(crate) fn on_lost_before(&mut self, number: u64) {
+    pub fn on_lost_before(&mut self, number: u64) {
         let index = number.saturating_sub(self.first);
         if self.step.awaits_before(index) {
             let now_ns = self.read_clock();
