@@ -290,6 +290,11 @@ impl CatalogFile {
         self.staged
     }
 
+    /// Returns the mark that the completed writes have reached.
+    pub(crate) fn written(&self) -> Mark {
+        self.done
+    }
+
     /// Returns whether all changes up to `mark` are written with their required durability.
     pub fn is_written(&self, mark: Mark) -> bool {
         self.done >= mark

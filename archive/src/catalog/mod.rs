@@ -15,6 +15,7 @@
 //! | `index` | [`Catalog`]: all entries, by recording id |
 //! | `edit` | Edits to entries |
 //! | [`mod@file`] | Ordered, asynchronous writes to the file |
+//! | `unwritten` | The edits that the file lacks so far, and the proof that it has a recording |
 //! | [`setup`] | Opening or creating the file at startup |
 //! | [`recover`], [`walk`], [`repair`] | Recovery of stop positions after a crash: the decision rule, the frame scan and the repair |
 //! | `damage` | Descriptions of damaged ranges, for their repair from another copy |
@@ -47,6 +48,7 @@ pub mod repair;
 mod seal;
 pub mod setup;
 mod stamp;
+mod unwritten;
 pub(crate) mod upkeep;
 pub mod walk;
 
@@ -57,3 +59,4 @@ pub use index::Catalog;
 pub use recording::{Recording, Stop};
 pub use seal::is_sealed;
 pub use setup::{CatalogError, open};
+pub(crate) use unwritten::{StoredRecording, UnwrittenEdits};

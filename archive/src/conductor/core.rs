@@ -186,7 +186,11 @@ impl ConductorState {
         let beats = self.take_time(probe.now);
         let sessions = &mut self.services.sessions;
         let count = sessions.len();
-        let work = sessions.turn(probe, self.services.aeron.counters());
+        let work = sessions.turn(
+            probe,
+            self.services.store.written(),
+            self.services.aeron.counters(),
+        );
         let has_closed = sessions.len() != count;
         self.schedule = Schedule::of(self);
         // Any other component's timer needs a full duty cycle.
@@ -252,7 +256,9 @@ impl ConductorState {
         // Send responses after the recorders have run, so that any position in a response has
         // already been saved for crash recovery.
         let counters = services.aeron.counters();
-        work += services.sessions.turn(cycle.probe(), counters);
+        work += services
+            .sessions
+            .turn(cycle.probe(), services.store.written(), counters);
         let queues = Queues::of(cycle);
         work += services.store.turn(queues.files, queues.blocking_ops)?;
         Ok(work + recordings.recorders_mut().free_slots(&services.store))

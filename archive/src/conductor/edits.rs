@@ -68,7 +68,9 @@ impl ConductorState {
             } => {
                 let store = &mut services.store;
                 match room.and_then(|()| {
-                    store.edit(|catalog| catalog.channel_updated(id, &original, &stripped))
+                    store.edit(id, |catalog| {
+                        catalog.channel_updated(id, &original, &stripped)
+                    })
                 }) {
                     Ok(mark) => services.sessions.ok_once_written(mark, client_request, 0),
                     Err(refusal) => services.sessions.refuse(client_request, &refusal),

@@ -139,6 +139,7 @@ impl Listings {
     pub(super) fn turn(&mut self, store: &CatalogStore, sessions: &mut Sessions) -> usize {
         let mut work = 0;
         self.listings.retain(|id, listing| {
+            sessions.hold_until(*id, store.unwritten().last());
             let session = sessions.get_mut(*id);
             if session.as_deref().is_some_and(|it| !it.has_room()) {
                 return true;

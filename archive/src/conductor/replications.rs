@@ -307,7 +307,7 @@ impl Replication {
                 let destination = store.recording(id)?;
                 let stop = stop_of_destination(destination, recordings)?;
                 if stop == destination.start_position {
-                    store.edit(|catalog| catalog.replaced(id, source.empty_copy()))?
+                    store.edit(id, |catalog| catalog.replaced(id, source.empty_copy()))?
                 } else {
                     let (copy, directory) = ((destination, stop), &services.context.dir);
                     self.overlap_read = OverlapRead::new(order, &source, copy, directory);
@@ -316,6 +316,9 @@ impl Replication {
                 }
             }
         };
+        // The signal of a replication that ends early also names its destination.
+        let unwritten = store.unwritten().last_of(copying.dst_recording_id);
+        (services.sessions).hold_until(self.session.control_session_id, unwritten);
         self.session
             .destination_prepared(copying, known, services.now);
         Ok(())

@@ -14,6 +14,7 @@ use super::{
     sessions::NewSession,
 };
 use crate::{
+    catalog::{Mark, UnwrittenEdits},
     codecs::{
         ControlRequest,
         control::{AuthConnectRequest, ReplicateRequest2},
@@ -158,6 +159,8 @@ impl ConductorState {
     ) {
         let sessions = &mut self.services.sessions;
         let reply = if sessions.is_authorised(client_request.session_id, request) {
+            let shown = last_edit_shown(request, self.services.store.unwritten());
+            sessions.hold_until(client_request.session_id, shown);
             execute(self)
         } else {
             self.warn_unauthorised(client_request.session_id, request);
@@ -406,6 +409,31 @@ impl ConductorState {
             // A keep-alive needs no handling, since its arrival has already activated the session.
             _ => Ok(()),
         }
+    }
+}
+
+/// Returns the last unwritten catalog edit that the response to a request may show (07 §6.1). A listing
+/// looks for such edits itself, each time it continues.
+fn last_edit_shown(request: &ControlRequest<'_>, edits: &UnwrittenEdits) -> Option<Mark> {
+    macro_rules! by_recording_id {
+        ($($variant:ident),*) => {
+            match request {
+                $(ControlRequest::$variant(one) => edits.last_of(one.recording_id),)*
+                ControlRequest::ReplicateRequest(one) => edits.last_of(one.dst_recording_id),
+                ControlRequest::TaggedReplicateRequest(one) => edits.last_of(one.dst_recording_id),
+                ControlRequest::ReplicateRequest2(one) => edits.last_of(one.dst_recording_id),
+                ControlRequest::FindLastMatchingRecordingRequest(_)
+                | ControlRequest::MigrateSegmentsRequest(_) => edits.last(),
+                _ => None,
+            }
+        };
+    }
+    by_recording_id! {
+        ListRecordingRequest, StartPositionRequest, StopPositionRequest, RecordingPositionRequest,
+        MaxRecordedPositionRequest, ReplayRequest, BoundedReplayRequest, ExtendRecordingRequest,
+        ExtendRecordingRequest2, StopRecordingByIdentityRequest, UpdateChannelRequest, TruncateRecordingRequest,
+        PurgeRecordingRequest, DetachSegmentsRequest, PurgeSegmentsRequest, DeleteDetachedSegmentsRequest,
+        AttachSegmentsRequest
     }
 }
 

@@ -205,6 +205,15 @@ impl Sessions {
         self.held.push_back((mark, client_request, relevant_id));
     }
 
+    /// Makes a session's further messages wait for an unwritten catalog edit that they may show.
+    pub(super) fn hold_until(&mut self, id: i64, unwritten: Option<Mark>) {
+        if let Some(mark) = unwritten
+            && let Some(one) = self.sessions.get_mut(id)
+        {
+            one.session.hold_until(mark);
+        }
+    }
+
     pub(super) fn refuse(&mut self, client_request: ClientRequest, refusal: &Refusal) {
         if let Some(session) = self.get_mut(client_request.session_id) {
             session.error(client_request.correlation_id, refusal.code, &refusal.words);
@@ -236,8 +245,9 @@ impl Sessions {
         work
     }
 
-    /// Runs the sessions that are due, and returns the work count.
-    pub(super) fn turn(&mut self, probe: Probe, counters: &CountersReader) -> usize {
+    /// Runs the sessions that are due, and returns the work count. `written` is the mark that the catalog
+    /// file has reached.
+    pub(super) fn turn(&mut self, probe: Probe, written: Mark, counters: &CountersReader) -> usize {
         let now_ns = probe.now.mono_ns;
         let mut due = std::mem::take(&mut self.due);
         if probe.depth == Depth::Audit {
@@ -250,18 +260,24 @@ impl Sessions {
             };
             due.extend(self.schedule.iter().take_while(is_due).map(|(_, id)| *id));
         }
-        let work = due.drain(..).map(|id| self.run(id, probe.now, counters));
+        let work = due
+            .drain(..)
+            .map(|id| self.run(id, probe.now, written, counters));
         let work = work.sum();
         self.due = due;
         work
     }
 
-    fn run(&mut self, id: i64, now: Now, counters: &CountersReader) -> usize {
+    fn run(&mut self, id: i64, now: Now, written: Mark, counters: &CountersReader) -> usize {
         let Some(Scheduled { session, due_ns }) = self.sessions.get_mut(id) else {
             return 0;
         };
         session.show(counters);
-        let turned = session.turn(now, self.access_control.authenticator.as_deref_mut());
+        let turned = session.turn(
+            now,
+            written,
+            self.access_control.authenticator.as_deref_mut(),
+        );
         if let Some(authenticator) = &mut self.access_control.authenticator {
             session.settle(turned.is_err(), &mut **authenticator);
         }

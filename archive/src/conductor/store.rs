@@ -12,7 +12,7 @@ use taranis_transport::client::Image;
 use crate::{
     catalog::{
         Catalog, CatalogFile, Changes, Compaction, Mark, Recording, RefusedEdit, Room,
-        file::CatalogWriteFailed, layout::FILE_NAME,
+        StoredRecording, UnwrittenEdits, file::CatalogWriteFailed, layout::FILE_NAME,
     },
     control::ClientRequest,
     error::{ErrorCode, Refusal},
@@ -47,6 +47,7 @@ pub(crate) enum Edit {
 pub(crate) struct CatalogStore {
     catalog: Catalog,
     file: CatalogFile,
+    unwritten: UnwrittenEdits,
     edits: VecDeque<Edit>,
 }
 
@@ -55,6 +56,7 @@ impl CatalogStore {
         Self {
             catalog,
             file,
+            unwritten: UnwrittenEdits::default(),
             edits: [Edit::Compact].into(),
         }
     }
@@ -71,33 +73,55 @@ impl CatalogStore {
         })
     }
 
-    /// Changes the catalog, and returns the mark at which the file has the change.
+    pub(super) fn unwritten(&self) -> &UnwrittenEdits {
+        &self.unwritten
+    }
+
+    /// Returns the proof that the file has a recording, unless an edit of it is still being written.
+    pub(super) fn stored(&self, id: i64) -> Option<StoredRecording<'_>> {
+        self.unwritten.stored(self.catalog.get(id)?)
+    }
+
+    /// Changes the recording `id`, and returns the mark at which the file has the change.
     pub(super) fn edit(
+        &mut self,
+        id: i64,
+        edit: impl FnOnce(&mut Catalog) -> Result<Changes, RefusedEdit>,
+    ) -> Result<Mark, Refusal> {
+        self.edit_in_steps(&[id], |catalog| Ok([edit(catalog)?]))
+    }
+
+    /// Stops or extends a recording, and returns the mark at which the file has that. Clients may see it
+    /// earlier, because recovery finds the same stop position without it.
+    pub(super) fn edit_run(
         &mut self,
         edit: impl FnOnce(&mut Catalog) -> Result<Changes, RefusedEdit>,
     ) -> Result<Mark, Refusal> {
         Ok(self.file.stage(edit(&mut self.catalog)?))
     }
 
-    /// Like [`Self::edit`], for an edit that consists of several sets of writes.
+    /// Like [`Self::edit`], for an edit of several recordings that consists of several sets of writes.
     pub(super) fn edit_in_steps<C: IntoIterator<Item = Changes>>(
         &mut self,
+        ids: &[i64],
         edit: impl FnOnce(&mut Catalog) -> Result<C, RefusedEdit>,
     ) -> Result<Mark, Refusal> {
         for changes in edit(&mut self.catalog)? {
             self.file.stage(changes);
         }
-        Ok(self.mark())
+        let mark = self.mark();
+        ids.iter().for_each(|id| self.unwritten.add(*id, mark));
+        Ok(mark)
     }
 
     /// Adds a recording, and returns its id and the mark at which the file has it.
     pub(super) fn add(&mut self, new: Recording) -> Result<(i64, Mark), Refusal> {
         let (id, changes) = self.catalog.added(new)?;
-        Ok((id, self.file.stage(changes)))
+        Ok((id, self.edit(id, |_| Ok(changes))?))
     }
 
     pub(super) fn move_start(&mut self, id: i64, position: i64) -> Result<Mark, Refusal> {
-        self.edit(|catalog| catalog.start_moved(id, position))
+        self.edit(id, |catalog| catalog.start_moved(id, position))
     }
 
     /// Marks a recording as completely on disk.
@@ -120,6 +144,11 @@ impl CatalogStore {
     /// Returns the mark at which the file has all changes so far.
     pub(super) fn mark(&self) -> Mark {
         self.file.mark()
+    }
+
+    /// Returns the mark that the file has reached.
+    pub(super) fn written(&self) -> Mark {
+        self.file.written()
     }
 
     pub(super) fn is_written(&self, mark: Mark) -> bool {
@@ -161,7 +190,9 @@ impl CatalogStore {
         files: &mut FileOps,
         blocking_ops: &mut BlockingOps,
     ) -> Option<Completion> {
-        self.file.take(completion, files, blocking_ops)
+        let left = self.file.take(completion, files, blocking_ops);
+        self.unwritten.remove_written(&self.file);
+        left
     }
 
     /// Starts the next write to the file, and returns the work count.

@@ -10,6 +10,7 @@ use taranis_transport::{
 };
 
 use crate::{
+    catalog::Mark,
     client::Signal,
     codecs::{
         ControlResponseCode, PROTOCOL_VERSION,
@@ -68,7 +69,10 @@ pub(crate) struct ControlSession {
     resend_ns: i64,
     ping_ns: i64,
     ping_interval_ns: i64,
-    queue: VecDeque<Vec<u8>>,
+    /// The messages to send, each with the catalog write that it waits for.
+    queue: VecDeque<(Mark, Vec<u8>)>,
+    /// The catalog write for which new messages wait.
+    awaited: Mark,
     version_is_wrong: Option<String>,
     counter: Gauge,
     /// The registration id of the response publication, until it is stored in the session's
@@ -121,6 +125,7 @@ impl ControlSession {
             ping_ns: next_period_ns(now_ns, connecting.ping_interval_ns),
             ping_interval_ns: connecting.ping_interval_ns,
             queue: VecDeque::new(),
+            awaited: Mark::default(),
             version_is_wrong: is_wrong.then_some(reason),
             counter,
             unreferred: None,
@@ -194,10 +199,12 @@ impl ControlSession {
         accepts
     }
 
-    /// Runs one duty cycle. Returns the work count, or the reason why the session has ended.
+    /// Runs one duty cycle. Returns the work count, or the reason why the session has ended. `written`
+    /// is the mark that the catalog file has reached.
     pub(crate) fn turn(
         &mut self,
         now: Now,
+        written: Mark,
         authenticator: Option<&mut (dyn Authenticator + 'static)>,
     ) -> Result<usize, String> {
         let now_ns = now.mono_ns;
@@ -245,7 +252,7 @@ impl ControlSession {
                 }
             }
             State::Authenticated => Ok(self.answer_connect(now_ns)),
-            State::Active => Ok(self.ping(now_ns) + self.drain(now_ns)?),
+            State::Active => Ok(self.ping(now_ns) + self.drain(now_ns, written)?),
             State::Done => Err("session closed".to_owned()),
         }
     }
@@ -337,12 +344,17 @@ impl ControlSession {
             position: signal.position,
             signal: signal.signal,
         };
-        self.queue.push_back(event.to_vec());
+        self.send(event.to_vec());
     }
 
     /// Queues a message that is already encoded.
     pub(crate) fn send(&mut self, message: Vec<u8>) {
-        self.queue.push_back(message);
+        self.queue.push_back((self.awaited, message));
+    }
+
+    /// Makes the messages that are queued from now on wait until the catalog file has reached `mark`.
+    pub(crate) fn hold_until(&mut self, mark: Mark) {
+        self.awaited = self.awaited.max(mark);
     }
 
     /// Returns whether the response queue is short enough for a listing to continue.
@@ -354,13 +366,15 @@ impl ControlSession {
         (self.state, self.publication) = (State::Done, None);
     }
 
-    /// Sends queued messages in order, until the publication is back-pressured.
-    fn drain(&mut self, now_ns: i64) -> Result<usize, String> {
+    /// Sends queued messages in order, until one waits for the catalog or the publication is
+    /// back-pressured.
+    fn drain(&mut self, now_ns: i64, written: Mark) -> Result<usize, String> {
         let Some(publication) = &mut self.publication else {
             return Ok(0);
         };
         let mut sent = 0;
-        while let Some(message) = self.queue.front() {
+        let is_ready = |(awaited, _): &&(Mark, Vec<u8>)| *awaited <= written;
+        while let Some((_, message)) = self.queue.front().filter(is_ready) {
             match publication.offer(message) {
                 Ok(_) => {
                     self.queue.pop_front();
@@ -385,7 +399,7 @@ impl ControlSession {
         // is empty, the ping checks liveness.
         if sent > 0 {
             self.deadline_ns = None;
-        } else if !self.queue.is_empty() {
+        } else if self.queue.front().filter(is_ready).is_some() {
             self.deadline_ns = self.deadline_ns.or(Some(now_ns + self.timeout_ns));
         }
         Ok(sent)

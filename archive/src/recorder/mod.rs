@@ -53,6 +53,7 @@ pub use block::Piece;
 pub(crate) use full::FullSegments;
 pub(crate) use mapped::Mapping;
 pub use progress::{Evidence, Progress, ProgressSlot};
+pub(crate) use rec_pos::add_rec_pos;
 pub use rec_pos::{RecPos, RecPosKey};
 pub use recorded::Recorded;
 pub(crate) use session::{RecordingAtomics, RecordingSession};

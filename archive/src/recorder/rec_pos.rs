@@ -7,9 +7,13 @@
 //! ```
 
 use taranis_runtime::mem::counters::{Counter, CountersReader, MAX_LABEL_LEN, ReadableCounter};
-use taranis_transport::counters::type_id::RECORDING_POSITION;
+use taranis_transport::{
+    client::{self, Aeron, Pending},
+    counters::type_id::RECORDING_POSITION,
+};
 
 use super::Recorded;
+use crate::{catalog::StoredRecording, error::Refusal};
 
 /// The maximum length of the source identity in a key.
 pub(crate) const SOURCE_IDENTITY_LENGTH_MAX: usize = KEY_LENGTH_MAX - SOURCE_IDENTITY_AT - 8;
@@ -34,7 +38,7 @@ pub struct RecPosKey {
 
 impl RecPosKey {
     /// Encodes the key.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    fn encode(&self) -> Vec<u8> {
         let source = self.source_identity.as_bytes();
         let source = &source[..source.len().min(SOURCE_IDENTITY_LENGTH_MAX)];
         let mut key = Vec::with_capacity(KEY_LENGTH_MAX);
@@ -66,7 +70,7 @@ impl RecPosKey {
     }
 
     /// Returns the counter's label. The channel is truncated if the label would be too long.
-    pub(crate) fn label(&self, stream_id: i32, stripped_channel: &str) -> String {
+    fn label(&self, stream_id: i32, stripped_channel: &str) -> String {
         let before = format!(
             "rec-pos: {} {} {stream_id} ",
             self.recording_id, self.session_id
@@ -81,6 +85,23 @@ impl RecPosKey {
         }
         [before.as_str(), channel, &after].concat()
     }
+}
+
+/// Asks the driver for the `rec-pos` counter of a recording.
+pub(crate) fn add_rec_pos(
+    stored: StoredRecording<'_>,
+    archive_id: i64,
+    aeron: &Aeron,
+) -> Result<Pending<client::Counter>, Refusal> {
+    let recording = stored.recording();
+    let key = RecPosKey {
+        recording_id: recording.id,
+        session_id: recording.session_id,
+        source_identity: recording.source_identity.clone(),
+        archive_id,
+    };
+    let label = key.label(recording.stream_id, &recording.stripped_channel);
+    Ok(aeron.async_add_counter(RECORDING_POSITION, &key.encode(), &label)?)
 }
 
 /// A reader of a recording's `rec-pos` counter. It is the only way to obtain a `Recorded`

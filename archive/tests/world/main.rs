@@ -24,6 +24,7 @@ mod replaying;
 mod responses;
 mod resuming;
 mod returning_files;
+mod revealing;
 mod saves;
 mod scrubs;
 mod sessions;

@@ -95,7 +95,7 @@ impl Ending {
             position: self.position,
             timestamp_ms: services.now.epoch_ms(),
         };
-        let stopped = services.store.edit(|catalog| {
+        let stopped = services.store.edit_run(|catalog| {
             // The file that could not be created may be a checksum file.
             if self.failed.is_some() {
                 catalog.limit_coverage(id);

@@ -318,7 +318,7 @@ impl Recordings {
         let checked = self.check_extension(id, &image, services, segments);
         let extended = checked
             .map(drop)
-            .and_then(|()| services.store.edit(|catalog| catalog.extended(id, by)));
+            .and_then(|()| services.store.edit_run(|catalog| catalog.extended(id, by)));
         let (entry, run) = (
             extended.map(|mark| (id, mark)),
             Run::Extension(prepared.last_sum),

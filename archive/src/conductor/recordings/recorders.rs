@@ -5,10 +5,7 @@ use taranis_runtime::{
     cycle::Cycle,
     io::{Completion, FileOps},
 };
-use taranis_transport::{
-    client::{Counter, Image, ImageInfo, Pending},
-    counters::type_id,
-};
+use taranis_transport::client::{Counter, Image, ImageInfo, Pending};
 
 use super::{ending::Ending, events::Events, subscriptions::Subscriptions};
 use crate::{
@@ -22,8 +19,8 @@ use crate::{
     control::ClientRequest,
     error::Refusal,
     recorder::{
-        Mapping, Progress, ProgressSlot, RecPosKey, RecordingAtomics, RecordingSession, Writer,
-        WriterSettings, zeros::Zeroing,
+        Mapping, Progress, ProgressSlot, RecordingAtomics, RecordingSession, Writer,
+        WriterSettings, add_rec_pos, zeros::Zeroing,
     },
     replication::ImageProgress,
     sums::{Entry, SumWriter},
@@ -90,11 +87,24 @@ struct Recorder {
 
 #[derive(Debug)]
 enum CounterState {
+    /// The catalog file does not have the recording yet.
+    AwaitingEntry,
     Adding(Pending<Counter>),
     Added,
     /// The recording position counter could not be added, so the recording ends without a start
     /// signal.
     Refused(Refusal),
+}
+
+impl CounterState {
+    /// Asks the driver for a recording's counter, if the catalog file has the recording.
+    fn request(recording_id: i64, services: &Services) -> Self {
+        let Some(stored) = services.store.stored(recording_id) else {
+            return Self::AwaitingEntry;
+        };
+        add_rec_pos(stored, services.archive_id, &services.aeron)
+            .map_or_else(Self::Refused, Self::Adding)
+    }
 }
 
 impl Recorder {
@@ -260,17 +270,10 @@ impl Recorders {
         self.active.iter().for_each(|one| one.words.drain());
     }
 
-    /// Creates the writer and the position counter of a recording. It is handed to the recorder
-    /// once its catalog entry and that counter exist.
+    /// Creates the writer of a recording. It is handed to the recorder once its catalog entry is
+    /// written and its position counter exists.
     pub(crate) fn begin(&mut self, start: &RecordingStart<'_>, image: Image, services: &Services) {
         let (recording, context) = (start.recording, &services.context);
-        let key = RecPosKey {
-            recording_id: recording.id,
-            session_id: recording.session_id,
-            source_identity: recording.source_identity.clone(),
-            archive_id: services.archive_id,
-        };
-        let label = key.label(recording.stream_id, &recording.stripped_channel);
         let join_position = image.position();
         let settings = WriterSettings::of(context);
         let writer = match start.signal {
@@ -285,8 +288,6 @@ impl Recorders {
         if has_sums && self.zeroing.includes(recording) {
             writer.prefer_zeroed_blocks(recording);
         }
-        let aeron = &services.aeron;
-        let counter = aeron.async_add_counter(type_id::RECORDING_POSITION, &key.encode(), &label);
         let slot = self
             .progress
             .claim(recording.id, run_tag(recording), join_position);
@@ -305,10 +306,7 @@ impl Recorders {
             subscription_id: start.subscription_id,
             client_request: start.client_request,
             image: session.image.info().clone(),
-            counter: match counter {
-                Ok(pending) => CounterState::Adding(pending),
-                Err(error) => CounterState::Refused(error.into()),
-            },
+            counter: CounterState::request(recording.id, services),
             session: Some(Box::new(session)),
             signal: start.signal,
             known: start.known,
@@ -437,6 +435,10 @@ impl Recorders {
     fn start_ready(&mut self, services: &mut Services, subscriptions: &Subscriptions) -> usize {
         let mut work = 0;
         for recorder in &mut self.active {
+            if matches!(recorder.counter, CounterState::AwaitingEntry) {
+                recorder.counter = CounterState::request(recorder.recording_id, services);
+                work += usize::from(!matches!(recorder.counter, CounterState::AwaitingEntry));
+            }
             let CounterState::Adding(pending) = &mut recorder.counter else {
                 continue;
             };

@@ -230,7 +230,7 @@ impl Migration {
                 let what = self.what;
                 self.known = services
                     .store
-                    .edit_in_steps(|catalog| what.entered(catalog))?;
+                    .edit_in_steps(&[what.src, what.dst], |catalog| what.entered(catalog))?;
                 self.steps.pop_front();
                 return Ok(());
             }

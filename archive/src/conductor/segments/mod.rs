@@ -157,7 +157,7 @@ impl Segments {
     ) -> Result<(), Refusal> {
         let (recording, position) = (&truncation.recording, truncation.position);
         let id = recording.id;
-        let known = store.edit(|catalog| catalog.stop_moved(id, position))?;
+        let known = store.edit(id, |catalog| catalog.stop_moved(id, position))?;
         replays.abort_of(id);
         let scope = if position == recording.start_position {
             RemovalScope::EVERYTHING
@@ -186,7 +186,7 @@ impl Segments {
             return Err(Refusal::new(ErrorCode::ActiveRecording, reason));
         }
         self.check_no_file_operation(id)?;
-        let known = store.edit(|catalog| catalog.purged(id))?;
+        let known = store.edit(id, |catalog| catalog.purged(id))?;
         let then = RemovalWaiter::Purged(client_request);
         self.removals.add(id, RemovalScope::EVERYTHING, known, then);
         Ok(())
