@@ -307,6 +307,9 @@ impl Replication {
                 let destination = store.recording(id)?;
                 let stop = stop_of_destination(destination, recordings)?;
                 if stop == destination.start_position {
+                    if segments.is_attaching(id) {
+                        return Err(active_destination(id));
+                    }
                     store.edit(id, |catalog| catalog.replaced(id, source.empty_copy()))?
                 } else {
                     let (copy, directory) = ((destination, stop), &services.context.dir);

@@ -94,13 +94,17 @@ impl Segments {
         self.migrations.involve(id)
     }
 
+    pub(super) fn is_attaching(&self, id: i64) -> bool {
+        self.attachments.involve(id)
+    }
+
     /// Fails if another operation is changing the recording's files. Only one may run at a time.
     fn check_no_file_operation(&self, id: i64) -> Result<(), Refusal> {
         if self.is_migrating(id) {
             Err(in_progress("migrate", id))
         } else if self.removals.are_purging(id) || self.is_being_cut(id) {
             Err(in_progress("delete", id))
-        } else if self.attachments.involve(id) {
+        } else if self.is_attaching(id) {
             Err(in_progress("attach", id))
         } else {
             Ok(())
