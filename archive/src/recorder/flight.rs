@@ -1,6 +1,6 @@
 //! The in-flight writes of one recording, kept in stream order.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, ops::Range};
 
 use taranis_runtime::{
     io::{Durability, File, FileOps, IoFailure, Outcome, Ticket},
@@ -33,13 +33,13 @@ pub(super) struct WriteQueue {
 /// A request to write a span of memory to a segment file.
 #[derive(Debug)]
 pub(super) struct Write {
-    file: File,
+    pub(super) file: File,
     /// The bytes, until they have been written.
     span: Option<Span>,
     /// The file offset.
     at: u64,
     /// The recorded position once this write and all earlier ones have completed.
-    recorded_to: i64,
+    pub(super) recorded_to: i64,
     /// The buffer that the write holds until it completes.
     hold: WriteBuffer,
     /// Whether the bytes after the first header must still be written by themselves.
@@ -62,6 +62,11 @@ impl Write {
             hold,
             is_body_due: false,
         }
+    }
+
+    /// Returns the file offsets of the bytes, which are empty once they have been written.
+    pub(super) fn bytes(&self) -> Range<u64> {
+        self.at..self.at + self.span.as_ref().map_or(0, Span::len) as u64
     }
 
     /// Has the bytes after the first frame header reach the page cache before that header does. A kill can end a
@@ -125,6 +130,11 @@ impl WriteQueue {
     /// journal.
     pub(super) fn use_helper(&mut self, uses_helper: bool) {
         self.uses_helper = uses_helper;
+    }
+
+    /// Returns the writes in stream order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Write> {
+        self.writes.iter().map(|it| &it.write)
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -12,7 +12,8 @@
 //!
 //! Submitting a write advances no position. The image's position, the recording position
 //! (`rec-pos`) counter and the position saved in shared memory for crash recovery (`Progress`) all
-//! follow completed writes ([`Recorded`]). Start reading at `write`.
+//! follow completed writes ([`Recorded`]). Start reading at `write`, whose `invariants` list
+//! what always holds.
 //!
 //! | Module | Contents |
 //! |---|---|

@@ -17,10 +17,16 @@ use taranis_runtime::{
     cycle::{Cycle, Queues},
     io::{BlockingOps, Completion, FileOps, Wake},
     mem::Word64,
+    sim::checks_all_invariants,
 };
 use taranis_transport::client::{Counter, Image};
 
-use super::{Piece, ProgressSlot, Writer, ahead::NextSegment, mapped::SegmentMaps, write::OPENING};
+use super::{
+    Piece, ProgressSlot, Writer,
+    ahead::NextSegment,
+    mapped::SegmentMaps,
+    write::{OPENING, invariants::Positions},
+};
 use crate::{
     sums::{SumAtomics, SumWriter},
     worker::{Session, Transfers},
@@ -71,6 +77,8 @@ pub(crate) struct RecordingSession {
     /// The position up to which the image is still recorded, once it is to be drained.
     drain_to: Option<i64>,
     phase: Phase,
+    /// The positions at the last check of the invariants.
+    checked: Positions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -151,6 +159,7 @@ impl RecordingSession {
                 cached_end: Word64::alone(if writer.is_direct() { 0 } else { i64::MAX }),
                 sums: None,
             },
+            checked: Positions::of(&writer, writer.recorded().position()),
             writer,
             image,
             slot,
@@ -436,6 +445,9 @@ impl Session for RecordingSession {
         self.pause_ns = (!is_stopping && self.writer.awaits_pause()).then_some(pause_ns);
         self.is_pending =
             is_stopping || self.writer.has_work() || self.map.iter().any(SegmentMaps::has_work);
+        if checks_all_invariants() {
+            (self.checked).check_and_advance(&self.writer, self.words.position());
+        }
         work
     }
 

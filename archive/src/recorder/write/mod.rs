@@ -4,6 +4,7 @@
 mod copying;
 mod direct;
 mod failure;
+pub(super) mod invariants;
 
 use taranis_runtime::io::{
     BlockingOps, Completion, Durability, File, FileAccess, FileOps, IoFailure, Outcome, Ticket,
