@@ -67,8 +67,8 @@ fn a_recording_survives_a_crash_at_any_time_after_its_counter_appears() {
 
 #[test]
 fn a_recording_survives_a_crash_once_a_response_or_a_signal_has_shown_it() {
-    type Way = fn(&mut World, i32) -> bool;
-    let ways: [(&str, Way); 6] = [
+    type Probe = fn(&mut World, i32) -> bool;
+    let probes: [(&str, Probe); 6] = [
         ("signal", |world, _| {
             world.signal(RecordingSignal::Start) == 0
         }),
@@ -88,7 +88,7 @@ fn a_recording_survives_a_crash_once_a_response_or_a_signal_has_shown_it() {
         }),
     ];
     let mut lost = Vec::new();
-    for (name, shows) in ways {
+    for (name, shows) in probes {
         for crash in CRASHES {
             let mut world = World::with_slow_disk();
             let started =
