@@ -14,6 +14,7 @@ use super::{
     coverage::Coverage,
     file::{Changes, Room},
     index::{Catalog, EntryContent, Slot},
+    invariants::{Before, checked},
     layout::{
         self, CAPACITY_MAX, ENTRY_BLOCK_AT, ENTRY_BLOCK_LENGTH, ENTRY_CHECKSUM_AT,
         ENTRY_HEADER_LENGTH, ENTRY_STATE_AT, NEXT_RECORDING_ID_AT, encode_descriptor,
@@ -115,9 +116,15 @@ impl Catalog {
     /// replication's destination is added as an empty, stopped recording.
     ///
     /// # Errors
-    /// [`RefusedEdit`] if the file cannot grow enough.
+    /// [`RefusedEdit`] if the file cannot grow enough, or if no id is left.
     pub fn added(&mut self, new: Recording) -> Result<(i64, Changes), RefusedEdit> {
         let id = self.next_recording_id;
+        if id == i64::MAX {
+            return Err(RefusedEdit::Full(format!(
+                "catalog is full, nextRecordingId={id}"
+            )));
+        }
+        let before = Before::editing(self, id);
         let recording = Recording { id, ..new }.with_owner_hash();
         let frame_length = self.frame_length_of(&recording);
         let mut changes = Changes::default();
@@ -144,14 +151,14 @@ impl Catalog {
         let behind = (self.capacity - at - frame_length as u64).min(ENTRY_HEADER_LENGTH as u64);
         body.resize(body.len() + behind as usize, 0);
         changes.write(at + ENTRY_BLOCK_AT, body);
-        self.next_recording_id = id.saturating_add(1);
+        self.next_recording_id = id + 1;
         let next = self.next_recording_id.to_le_bytes();
         changes.write(NEXT_RECORDING_ID_AT, next.to_vec());
         changes.write(at, slot.header());
         self.end += frame_length as u64;
         self.entries.insert(id, slot);
         self.valid += 1;
-        Ok((id, changes.forced()))
+        Ok((id, checked(before, self, changes.forced())))
     }
 
     /// Ensures that no new recording gets an id up to `id`, because files with that id exist or
@@ -296,6 +303,7 @@ impl Catalog {
 
     fn exchanged(&mut self, recording: Recording) -> Result<Changes, RefusedEdit> {
         let id = recording.id;
+        let before = Before::editing(self, id);
         let needed = self.frame_length_of(&recording);
         let there = self.entries.get(&id).map_or(0, |slot| slot.frame_length);
         let mut changes = Changes::default();
@@ -313,10 +321,11 @@ impl Catalog {
             slot.checksum = checksum.of(&body);
         }
         if grows_by > 0 {
-            return Ok(Changes::rewrite(self.image()));
+            changes = Changes::rewrite(self.image());
+        } else {
+            changes.write(slot.at, [slot.header(), body].concat());
         }
-        changes.write(slot.at, [slot.header(), body].concat());
-        Ok(changes)
+        Ok(checked(before, self, changes))
     }
 
     fn edited(
@@ -333,6 +342,7 @@ impl Catalog {
         coverage: Coverage,
         edit: impl FnOnce(&mut Recording),
     ) -> Result<Changes, RefusedEdit> {
+        let before = Before::editing(self, id);
         let slot = self.entries.get_mut(&id);
         let slot = slot.ok_or(RefusedEdit::Unknown(id))?;
         let EntryContent::Valid(recording) = &mut slot.entry else {
@@ -342,9 +352,9 @@ impl Catalog {
         slot.seal.limit_to(recording);
         let mut changes = Changes::default();
         let body = slot.body();
-        let before = std::mem::replace(&mut slot.coverage, coverage);
+        let old_coverage = std::mem::replace(&mut slot.coverage, coverage);
         match self.checksum {
-            None if before.max(coverage) == Coverage::None => {
+            None if old_coverage.max(coverage) == Coverage::None => {
                 let block = body[..ENTRY_BLOCK_LENGTH].to_vec();
                 changes.write(slot.at + ENTRY_BLOCK_AT, block);
             }
@@ -358,7 +368,7 @@ impl Catalog {
                 changes.write(slot.at + ENTRY_CHECKSUM_AT, frame[from..to].to_vec());
             }
         }
-        Ok(changes)
+        Ok(checked(before, self, changes))
     }
 
     /// Marks an entry as invalid, or as valid again, for the archive tool. Does nothing if it
@@ -384,7 +394,7 @@ impl Catalog {
     }
 
     pub(crate) fn set_state(&mut self, id: i64, state: RecordingState) -> Changes {
-        let mut changes = Changes::default();
+        let (before, mut changes) = (Before::editing(self, id), Changes::default());
         let Some(slot) = self.entries.get_mut(&id) else {
             return changes;
         };
@@ -401,7 +411,7 @@ impl Catalog {
             slot.at + ENTRY_STATE_AT,
             (state as i32).to_le_bytes().to_vec(),
         );
-        changes.forced()
+        checked(before, self, changes.forced())
     }
 
     fn frame_length_of(&self, recording: &Recording) -> usize {

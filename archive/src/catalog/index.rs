@@ -7,6 +7,7 @@ use taranis_runtime::sbe::Message as _;
 use super::{
     coverage::{self, Coverage},
     file::Changes,
+    invariants::{self, Before, checked},
     layout::{
         self, BadCatalog, ENTRY_HEADER_LENGTH, ENTRY_SEAL, HEADER_LENGTH, RawEntry, decode_header,
         encode_descriptor, encode_entry_header,
@@ -287,14 +288,12 @@ impl Catalog {
 
     /// Seals a recording whose files were synced.
     pub(crate) fn sealed(&mut self, id: i64) -> Changes {
-        let slot = self.entries.get_mut(&id);
-        slot.map(Slot::sealed).unwrap_or_default()
+        self.seal_changed(id, Slot::sealed)
     }
 
     /// Prevents a recording from ever being sealed, because some of its bytes may have been lost.
     pub(crate) fn seal_forbidden(&mut self, id: i64) -> Changes {
-        let slot = self.entries.get_mut(&id);
-        slot.map(Slot::seal_forbidden).unwrap_or_default()
+        self.seal_changed(id, Slot::seal_forbidden)
     }
 
     /// Returns a position before which a recording's data and checksums are on disk.
@@ -304,8 +303,18 @@ impl Catalog {
 
     /// Notes that a recording's data and checksums were synced up to a frame boundary.
     pub(crate) fn synced_to(&mut self, id: i64, position: i64) -> Changes {
-        let slot = self.entries.get_mut(&id);
-        slot.map(|it| it.synced_to(position)).unwrap_or_default()
+        self.seal_changed(id, |it| it.synced_to(position))
+    }
+
+    /// Changes the seal of an entry, if there is one with this id.
+    pub(super) fn seal_changed(
+        &mut self,
+        id: i64,
+        change: impl FnOnce(&mut Slot) -> Changes,
+    ) -> Changes {
+        let before = Before::editing(self, id);
+        let changes = self.entries.get_mut(&id).map(change);
+        checked(before, self, changes.unwrap_or_default())
     }
 
     /// Returns whether a recording may have been longer before its last recovery.
@@ -321,6 +330,7 @@ impl Catalog {
             slot.at = self.end;
             self.end += slot.frame_length as u64;
         }
+        invariants::check_all(self);
     }
 }
 

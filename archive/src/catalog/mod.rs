@@ -6,7 +6,8 @@
 //! ```
 //!
 //! [`Catalog`] holds the whole catalog in memory, validates edits, and performs no I/O. Each edit
-//! returns [`Changes`], the ordered writes that bring the file up to date.
+//! returns [`Changes`], the ordered writes that bring the file up to date. Read `invariants` and
+//! `repair::invariants` first.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -14,8 +15,8 @@
 //! | `recording` | A validated entry |
 //! | `index` | [`Catalog`]: all entries, by recording id |
 //! | `edit` | Edits to entries |
-//! | [`mod@file`] | Ordered, asynchronous writes to the file |
-//! | `unwritten` | The edits that the file lacks so far, and the proof that it has a recording |
+//! | `invariants` | What every edit keeps true |
+//! | [`mod@file`] | Ordered, asynchronous writes to the file, and the proof that it has a recording |
 //! | [`setup`] | Opening or creating the file at startup |
 //! | [`recover`], [`walk`], [`repair`] | Recovery of stop positions after a crash: the decision rule, the frame scan and the repair |
 //! | `damage` | Descriptions of damaged ranges, for their repair from another copy |
@@ -36,6 +37,7 @@ pub(crate) mod damage;
 mod edit;
 pub mod file;
 mod index;
+mod invariants;
 pub(crate) mod last_run;
 pub mod layout;
 mod losses;
@@ -48,15 +50,14 @@ pub mod repair;
 mod seal;
 pub mod setup;
 mod stamp;
-mod unwritten;
 pub(crate) mod upkeep;
 pub mod walk;
 
 pub(crate) use compaction::Compaction;
 pub use edit::{Extension, RefusedEdit};
+pub(crate) use file::unwritten::{StoredRecording, UnwrittenEdits};
 pub use file::{CatalogFile, Changes, Mark, Room};
 pub use index::Catalog;
 pub use recording::{Recording, Stop};
 pub use seal::is_sealed;
 pub use setup::{CatalogError, open};
-pub(crate) use unwritten::{StoredRecording, UnwrittenEdits};

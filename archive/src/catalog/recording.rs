@@ -261,3 +261,28 @@ fn cluster_alias(channel: &str) -> Option<String> {
     };
     (alias == "snapshot" || ids().is_some()).then(|| alias.to_owned())
 }
+
+#[cfg(test)]
+impl Recording {
+    /// Returns a recording with these positions, and terms and segments of 64 KiB.
+    pub(super) fn spanning(start_position: i64, stop: Option<i64>) -> Self {
+        Self {
+            id: 0,
+            control_session_id: 0,
+            correlation_id: 0,
+            start_timestamp_ms: 0,
+            start_position,
+            stop: stop.map(|position| Stop {
+                position,
+                timestamp_ms: 0,
+            }),
+            geometry: Geometry::new(Shape::new(65_536, 0).unwrap(), 65_536).unwrap(),
+            mtu_length: 1_408,
+            session_id: 1,
+            stream_id: 2,
+            stripped_channel: "aeron:ipc".to_owned(),
+            original_channel: "aeron:ipc".to_owned(),
+            source_identity: "aeron:ipc".to_owned(),
+        }
+    }
+}

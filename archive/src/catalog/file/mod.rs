@@ -1,6 +1,8 @@
 //! The writer of the catalog file. It performs writes in order, and starts each one only after the
 //! previous one has completed.
 
+pub(super) mod unwritten;
+
 use std::{
     collections::VecDeque,
     mem,
@@ -115,6 +117,10 @@ impl Changes {
     fn has_rewrite(&self) -> bool {
         let mut steps = self.steps.iter();
         steps.any(|step| matches!(step, Step::Rewrite { .. }))
+    }
+
+    pub(super) fn steps(&self) -> &[Step] {
+        &self.steps
     }
 
     pub(super) fn into_steps(self) -> Vec<Step> {

@@ -1,6 +1,8 @@
 //! Catalog repair at startup, which gives every interrupted recording a stop position before the
 //! archive serves requests (07 §9).
 
+mod invariants;
+
 use std::{io, path::Path};
 
 use taranis_runtime::io::{Disk, Entry};
@@ -9,7 +11,7 @@ use super::{
     checked_end::{CheckedEnd, Findings, Writes},
     coverage::{self, Names},
     damage::{RecoveredEnd, describe_range},
-    index::Catalog,
+    index::{Catalog, Slot},
     layout::FILE_NAME,
     losses::{Loss, end_before, end_of_stopped, path_of, written_until_ms},
     recording::{Recording, Stop},
@@ -144,6 +146,7 @@ pub(crate) fn repair_at(
             }
         }
     }
+    invariants::check_decided(catalog, &repairs);
     let doubtful = checked.iter().filter(|(it, end)| end.is_doubtful(it));
     store_uncertain(
         disk,
@@ -153,6 +156,7 @@ pub(crate) fn repair_at(
     )?;
     let ends = complete(disk, directory, catalog, &checked).map_err(at(directory))?;
     apply(disk, directory, catalog, &listing, &repairs, rules.now_ms)?;
+    invariants::check_applied(catalog, &repairs);
     // Data follows a stop position that is older than the segments, and an extension would erase it.
     outdated.retain(|(id, _)| repairs.iter().all(|it| it.recording_id != *id));
     for (recording, stop) in outdated
@@ -240,8 +244,9 @@ fn store_uncertain(
 ) -> Result<(), CatalogError> {
     let path = directory.join(FILE_NAME);
     for id in ids {
-        if let Some(slot) = catalog.entries.get_mut(&id).filter(|it| !it.is_uncertain()) {
-            setup::write(disk, &path, slot.made_uncertain()).map_err(at(&path))?;
+        if !catalog.is_uncertain(id) {
+            let changes = catalog.seal_changed(id, Slot::made_uncertain);
+            setup::write(disk, &path, changes).map_err(at(&path))?;
             disk.sync(&path).map_err(at(&path))?;
         }
     }
@@ -360,10 +365,13 @@ pub(crate) fn plan(
     evidence: &Evidence,
     rules: Rules,
 ) -> Result<Repair, CatalogError> {
+    // A segment begins with a term, so a file that is named otherwise holds none of the recording's frames.
+    let term_length = i64::from(recording.geometry.shape().term_length());
+    let mut bases = files.of(recording.id).map(|(base, _)| base);
     let facts = Facts {
         geometry: recording.geometry,
         start: recording.start_position,
-        last_base: files.of(recording.id).next_back().map(|(base, _)| base),
+        last_base: bases.rfind(|base| base % term_length == 0),
         recorded: evidence.recorded(recording.id, run_tag(recording)),
     };
     let mut repair = Repair {

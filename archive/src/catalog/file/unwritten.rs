@@ -3,7 +3,8 @@
 
 use std::collections::VecDeque;
 
-use super::{CatalogFile, Mark, Recording};
+use super::{CatalogFile, Mark};
+use crate::catalog::Recording;
 
 /// The recordings whose entries are being written, in the order of those writes.
 #[derive(Debug, Default)]
