@@ -210,7 +210,7 @@ impl RecordingSession {
                     self.failed_sums = Some(sums);
                     "writing checksums"
                 }
-                Some(sums) => {
+                Some(mut sums) => {
                     sums.close(FileOps::of(cycle));
                     OPENING
                 }
@@ -434,10 +434,6 @@ impl Session for RecordingSession {
             && self.next.iter().all(NextSegment::is_settled)
             && self.sums.iter().all(|it| it.is_settled())
         {
-            if let Some(sums) = self.sums.take() {
-                sums.close(FileOps::of(cycle));
-            }
-            self.writer.close(FileOps::of(cycle));
             self.phase = Phase::Over;
         }
         work += self.writer.write_back(now_ns, FileOps::of(cycle));
@@ -458,5 +454,12 @@ impl Session for RecordingSession {
 
     fn is_over(&self) -> bool {
         self.phase == Phase::Over
+    }
+
+    fn release(&mut self, files: &mut FileOps) {
+        if let Some(sums) = self.sums.as_mut().or(self.failed_sums.as_mut()) {
+            sums.close(files);
+        }
+        self.writer.close(files);
     }
 }

@@ -156,12 +156,6 @@ impl Session for ReplaySession {
             reads.add(bytes as i64, cycle.now.mono_ns - self.read_since_ns);
         }
         self.advance(cycle).unwrap_or_else(|end| {
-            if let Segment::Open { file, .. } | Segment::Reading { file, .. } = self.segment {
-                FileOps::of(cycle).release(file);
-            }
-            self.verified
-                .iter_mut()
-                .for_each(|it| it.close(FileOps::of(cycle)));
             self.end = Some(end);
             0
         })
@@ -173,6 +167,16 @@ impl Session for ReplaySession {
 
     fn is_over(&self) -> bool {
         self.end.is_some()
+    }
+
+    fn release(&mut self, files: &mut FileOps) {
+        let segment = std::mem::replace(&mut self.segment, Segment::Closed);
+        if let Segment::Open { file, .. } | Segment::Reading { file, .. } = segment {
+            files.release(file);
+        }
+        if let Some(verified) = &mut self.verified {
+            verified.close(files);
+        }
     }
 }
 

@@ -199,8 +199,16 @@ impl LazyFile {
         })
     }
 
-    /// Takes the open file, which the caller must release.
+    /// Takes the open file, which the caller must release. A later transfer opens it again.
     pub(crate) const fn take(&mut self) -> Option<File> {
+        if self.is_open()
+            && matches!(
+                self.opening,
+                Opening::New { .. } | Opening::NewUnsynced { .. }
+            )
+        {
+            self.opening = Opening::Existing;
+        }
         self.file.take()
     }
 

@@ -344,7 +344,9 @@ impl SumWriter {
         self.file.is_waiting()
     }
 
-    pub(crate) fn close(mut self, files: &mut FileOps) {
+    /// Releases all files. If no operation is in flight, any agent can continue with [`Self::work`],
+    /// which opens the current file again.
+    pub(crate) fn close(&mut self, files: &mut FileOps) {
         self.full.close(files);
         self.file.close(files);
     }

@@ -9,6 +9,9 @@
 //! A [`Worker`] runs either inside the conductor's duty cycle or as a separate agent behind two
 //! bounded queues. The conductor uses a [`Link`] in both cases. Only the conductor accesses the
 //! catalog and sends control responses.
+//!
+//! A file handle or a ticket is valid only for the agent that got it. A session therefore opens its
+//! files in the worker, which makes it [release](Session::release) them before it goes back.
 
 mod agent;
 mod link;
@@ -53,9 +56,12 @@ pub(crate) trait Session: Send + 'static {
     /// Makes the session end without a request from the conductor.
     fn stop(&mut self);
 
-    /// Returns whether the session finished in its last duty cycle. If so, it has released its
-    /// files, which belong to the worker's thread.
+    /// Returns whether the session finished in its last duty cycle.
     fn is_over(&self) -> bool;
+
+    /// Releases all files of a session that is over, including those that the conductor will open
+    /// again. To another agent, a handle means no file or a different one.
+    fn release(&mut self, files: &mut FileOps);
 }
 
 /// Runs a set of recording sessions or replay sessions.
@@ -101,6 +107,7 @@ impl<S: Session> Worker<S> {
                 work += session.turn(cycle, &mut self.transfers);
             }
             if session.is_over() {
+                session.release(FileOps::of(cycle));
                 self.over.push_back(self.sessions.remove(at));
                 work += 1;
             } else {

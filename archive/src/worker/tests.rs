@@ -32,6 +32,8 @@ impl Session for Endless {
     fn is_over(&self) -> bool {
         self.0
     }
+
+    fn release(&mut self, _: &mut FileOps) {}
 }
 
 /// A test scenario, which runs once the worker agent has received a session.

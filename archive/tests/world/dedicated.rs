@@ -1,10 +1,12 @@
 //! Tests with the recorder and the replayer running as separate agents (07 §1).
 
+use std::path::Path;
+
 use taranis_archive::{
     codecs::{RecordingSignal, SourceLocation},
     conductor::ArchiveThreadingMode,
 };
-use taranis_runtime::sim::Settings;
+use taranis_runtime::sim::{Settings, SimAction};
 
 use crate::world::{CHANNEL, MS, STREAM, World, whole};
 
@@ -102,5 +104,40 @@ fn data_that_a_live_replay_has_delivered_survives_a_stop_or_a_kill() {
         }
         world.start_archive();
         assert!(world.ask(|session| session.stop_position(id)).unwrap() >= read);
+    }
+}
+
+#[test]
+fn a_recording_whose_segment_write_has_failed_can_be_extended() {
+    for has_checksums in [false, true] {
+        let mut world = dedicated(4).with_checksums(has_checksums);
+        let (mut publication, id, subscription_id) = world.record();
+        world.fill(&mut publication, &[992; 72]);
+        let end = publication.position();
+        world.until_recorded(id, end);
+        let path = world.archive_file("0-65536.rec");
+        SimAction::FailWrites(world.host, &path).apply(&mut world.simulation);
+        world.fill(&mut publication, &[992]);
+        assert_eq!(world.signal(RecordingSignal::Stop), end);
+        SimAction::MendWrites(world.host).apply(&mut world.simulation);
+        world.ask(|it| it.stop_recording(subscription_id)).unwrap();
+        drop(publication);
+        world.run_for(300 * MS);
+        let end = world.append(Some(end), &[992; 2]);
+        assert_eq!(world.replay_to(end), Ok(()));
+    }
+}
+
+#[test]
+fn a_replay_that_fails_after_its_first_segment_can_be_repeated() {
+    for has_checksums in [false, true] {
+        let mut world = dedicated(5).with_checksums(has_checksums);
+        let end = world.append(None, &[992; 72]);
+        let name = Path::new("0-65536.rec");
+        let segment = world.read(&world.archive_file("0-65536.rec"));
+        world.remove_file(name);
+        world.replay_to(end).unwrap_err();
+        world.put_file(name, &segment);
+        assert_eq!(world.replay_to(end), Ok(()));
     }
 }

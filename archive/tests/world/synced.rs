@@ -5,7 +5,7 @@ use std::path::Path;
 
 use taranis_archive::{
     codecs::{RecordingSignal, SourceLocation},
-    conductor::inspector::IntegrityCounter,
+    conductor::{ArchiveThreadingMode, inspector::IntegrityCounter},
 };
 use taranis_runtime::{
     mem::{Region, Span},
@@ -73,7 +73,11 @@ impl World {
 }
 
 fn recording(count: usize) -> (World, ExclusivePublication, i64) {
-    let mut world = World::new(1).with_checksums(true);
+    recording_in(World::new(1), count)
+}
+
+fn recording_in(world: World, count: usize) -> (World, ExclusivePublication, i64) {
+    let mut world = world.with_checksums(true);
     let (mut publication, ..) = world.record();
     let end = world.record_more(&mut publication, count);
     world.run_for(300 * MS);
@@ -193,11 +197,16 @@ fn a_scrub_counts_the_data_that_has_no_checksums() {
     }
 }
 
-#[test]
-fn checksums_whose_write_has_failed_are_stored_later_or_by_the_next_start() {
-    for restarts in [false, true] {
-        let (mut world, mut publication, _) = recording(8);
-        let path = world.archive_file("0-0.sum");
+/// Records `count` messages, fails the checksum writes of 8 more, and expects them to be stored once
+/// the disk works again.
+fn checksums_are_stored_after_a_failure(count: usize, restarts: bool) {
+    for mode in [
+        ArchiveThreadingMode::Shared,
+        ArchiveThreadingMode::Dedicated,
+    ] {
+        let world = World::with_archive(Settings::seeded(1), |_| {}, |it| it.threading_mode = mode);
+        let (mut world, mut publication, start) = recording_in(world, count);
+        let path = world.archive_file(&format!("0-{}.sum", start - start % SEGMENT));
         SimAction::FailWrites(world.host, &path).apply(&mut world.simulation);
         let end = world.record_more(&mut publication, 8);
         world.run_for(600 * MS);
@@ -215,6 +224,29 @@ fn checksums_whose_write_has_failed_are_stored_later_or_by_the_next_start() {
         world.run_for(300 * MS);
         let end = world.append(Some(end), &[992; 2]);
         assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
+    }
+}
+
+#[test]
+fn checksums_whose_write_has_failed_are_stored_later_or_by_the_next_start() {
+    for restarts in [false, true] {
+        checksums_are_stored_after_a_failure(8, restarts);
+    }
+}
+
+/// The checksum files of full segments stay open until they are synced.
+#[test]
+fn checksums_whose_write_has_failed_are_stored_after_full_segments() {
+    for restarts in [false, true] {
+        checksums_are_stored_after_a_failure(COUNT, restarts);
+    }
+}
+
+/// The conductor then has to close the checksum file that it has completed.
+#[test]
+fn checksums_whose_write_has_failed_are_stored_at_the_end_of_a_segment() {
+    for restarts in [false, true] {
+        checksums_are_stored_after_a_failure(56, restarts);
     }
 }
 

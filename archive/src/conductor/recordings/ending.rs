@@ -27,7 +27,7 @@ pub(super) struct Ending {
     pub(super) position: i64,
     pub(super) slot: Option<ProgressSlot>,
     failed: Option<WriteFailed>,
-    /// The writer of the checksums that are not stored yet.
+    /// The writer of the checksums that are not stored yet. It arrives without open files.
     sums: Option<Box<SumWriter>>,
     retry_ns: i64,
 }
@@ -84,7 +84,7 @@ impl Ending {
     }
 
     pub(super) fn close(&mut self, files: &mut FileOps) {
-        if let Some(sums) = self.sums.take() {
+        if let Some(mut sums) = self.sums.take() {
             sums.close(files);
         }
     }
