@@ -1,6 +1,6 @@
 //! Checks that an archive directory from an earlier release opens with all its recordings (06 §3).
 
-use std::{env, fs};
+use std::{env, fs, path::Path};
 
 use taranis_archive::{
     catalog::{Catalog, layout},
@@ -38,8 +38,12 @@ fn message(stream_id: i32, number: usize) -> Vec<u8> {
 /// Unpacks an archive directory, and returns the settings that open it.
 fn unpack(packed: &[u8], disk: &FreshDir, segment_file_length: Bytes) -> Storage {
     kept::unpack(packed, disk.path()).unwrap();
+    storage(disk.path(), segment_file_length)
+}
+
+fn storage(directory: &Path, segment_file_length: Bytes) -> Storage {
     Storage {
-        dir: disk.path().to_owned(),
+        dir: directory.to_owned(),
         segment_file_length,
         ..Storage::default()
     }
@@ -94,13 +98,20 @@ fn assert_opens_whole(packed: &[u8], recordings: &[(i64, i32, usize, i64)]) {
     let _driver = run_driver(shm.path(), DriverSettings::default());
     let settings = (storage, ArchiveSettings::default());
     let _archive = run_archive(shm.path(), settings, plain());
-    let mut client = client(shm.path());
+    assert_serves(shm.path(), recordings);
+}
+
+fn assert_serves(driver: &Path, recordings: &[(i64, i32, usize, i64)]) {
+    let mut client = client(driver);
     let mut archive = Archive::connect(&mut client, context()).unwrap();
     let expected = recordings
         .iter()
         .map(|&(id, stream_id, _, end)| (id, stream_id, end));
     assert_eq!(listed(&mut archive), expected.collect::<Vec<_>>());
-    for recording in recordings {
+    for recording in recordings
+        .iter()
+        .filter(|(_, _, messages, _)| *messages > 0)
+    {
         replay(&mut archive, *recording);
     }
 }
@@ -157,6 +168,101 @@ fn an_archive_of_957d1fb2_is_opened_whole_and_its_checksums_find_damage() {
         segment[40] ^= 1;
         fs::write(&path, segment).unwrap();
         assert_eq!(damage().map(|range| range.start), Some(0));
+    }
+}
+
+/// The same as [`FORMAT_7`], written by the unchanged commit `8ae8805c`, whose defaults sync and have checksums.
+const FORMAT_8: &[u8] = include_bytes!("../kept/0.2.0-8ae8805c.archive");
+
+#[test]
+fn an_archive_with_the_defaults_of_8ae8805c_is_opened_whole() {
+    let disk = FreshDir::on_disk("kept-8");
+    kept::unpack(FORMAT_8, disk.path()).unwrap();
+    assert_verifies(disk.path(), &[(0, 21, 50, 374_368), (1, 22, 40, 296_128)]);
+}
+
+/// Directories of such an archive after faults.
+///
+/// | Directory | The archive |
+/// |---|---|
+/// | `next` | Was killed when it had written to a `.next` file, and not yet renamed it |
+/// | `migrating` | Was killed when it had moved the segment of recording 0 to recording 1, but not its checksums |
+/// | `migrated` | Has finished that at its next start, and was killed before it deleted `migrated.note` |
+/// | `deleting` | Was killed before it deleted the segment that a truncation had renamed |
+/// | `voiding` | Found that segment's checksums again at its next start, and was killed before it deleted `void.sum` |
+/// | `computed` | Was killed, and started without `0-0.sum`, which is `returned.sum` |
+/// | `computing` | Was killed again during that start, before it renamed `0-0.sum.new` |
+/// | `cut` | Has cut off a torn frame after a reboot |
+const FAULTS: &[u8] = include_bytes!("../kept/0.2.0-8ae8805c-faults.archive");
+
+fn unpack_faults() -> FreshDir {
+    let disk = FreshDir::on_disk("kept-8-faults");
+    kept::unpack(FAULTS, disk.path()).unwrap();
+    disk
+}
+
+#[test]
+fn an_archive_finishes_what_8ae8805c_has_left_unfinished() {
+    let disk = unpack_faults();
+    let migrated = [(0, 21, 0, 0), (1, 21, 50, 374_368)];
+    for (name, unfinished, recordings) in [
+        ("next", "0-262144.next", &[(0, 21, 50, 374_368)][..]),
+        ("migrating", "migrating-0-1-0-262144.note", &migrated),
+        ("migrated", "migrated.note", &migrated),
+    ] {
+        let directory = disk.join(name);
+        assert!(directory.join(unfinished).exists(), "{name}");
+        assert_verifies(&directory, recordings);
+        assert!(!directory.join(unfinished).exists(), "{name}");
+    }
+}
+
+#[test]
+fn the_files_that_8ae8805c_was_deleting_are_no_part_of_their_recording() {
+    let disk = unpack_faults();
+    for name in ["deleting", "voiding"] {
+        assert_verifies(&disk.join(name), &[(0, 21, 35, 262_144)]);
+    }
+}
+
+/// The file that returns lacks the last entries, which only the note `computed-*` lets recovery add.
+#[test]
+fn a_checksum_file_that_8ae8805c_has_missed_can_be_put_back() {
+    let disk = unpack_faults();
+    for directory in ["computed", "computing"].map(|it| disk.join(it)) {
+        fs::copy(disk.join("returned.sum"), directory.join("0-0.sum")).unwrap();
+        assert_verifies(&directory, &[(0, 21, 30, 219_328)]);
+    }
+}
+
+#[test]
+fn what_8ae8805c_has_cut_off_stays_saved() {
+    let disk = unpack_faults();
+    let read = || fs::read(disk.join("cut/cut-0-219328.dat")).unwrap();
+    let saved = read();
+    assert_verifies(&disk.join("cut"), &[(0, 21, 30, 219_328)]);
+    assert_eq!(read(), saved);
+}
+
+/// Asserts that an archive with checksums has these recordings in a directory, and finds no damage in them.
+fn assert_verifies(directory: &Path, recordings: &[(i64, i32, usize, i64)]) {
+    let shm = FreshDir::in_shm("kept-8");
+    let _driver = run_driver(shm.path(), DriverSettings::default());
+    let settings = (
+        storage(directory, Bytes(256 << 10)),
+        ArchiveSettings::default(),
+    );
+    let mut setup = set_up(shm.path(), settings, false).unwrap();
+    let (interval_ns, rate) = (0, 1 << 20);
+    setup.enable_checksums(ScrubSettings { interval_ns, rate });
+    let _archive = run_setup(setup, plain());
+    assert_serves(shm.path(), recordings);
+
+    let catalog = fs::read(directory.join(layout::FILE_NAME)).unwrap();
+    let catalog = Catalog::decode(&catalog, None).unwrap();
+    for &(id, _, _, end) in recordings {
+        let damage = first_damage(&catalog, directory, catalog.get(id).unwrap(), 0..end);
+        assert_eq!(damage.unwrap(), None, "{}", directory.display());
     }
 }
 

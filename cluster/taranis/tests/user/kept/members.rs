@@ -10,7 +10,8 @@ use crate::dev_cluster::Project;
 /// The processes of three members, which are killed when this is dropped.
 pub struct Members {
     processes: [Child; 3],
-    _drivers: FreshDir,
+    /// Has each member's driver directory, under its id.
+    pub drivers: FreshDir,
 }
 
 impl Members {
@@ -27,10 +28,7 @@ impl Members {
             );
             project.start(&arguments, &format!("{id}.log"))
         });
-        let members = Self {
-            processes,
-            _drivers: drivers,
-        };
+        let members = Self { processes, drivers };
         until("a member leads", || {
             (0..3).find(|id| log(project, *id).contains(" leads in term "))
         });
@@ -48,7 +46,7 @@ impl Drop for Members {
     }
 }
 
-fn log(project: &Project, id: usize) -> String {
+pub fn log(project: &Project, id: usize) -> String {
     project.read(&format!("{id}.log"))
 }
 
@@ -72,4 +70,13 @@ pub fn assert_continues(project: &Project, transcript: &str) {
     );
     let states = states(project);
     assert!(states.iter().all(|it| it.contains(&journal)), "{states:?}");
+}
+
+/// Asserts that both gateways of format 8 go on after their 20 requests, which have left a balance of 189. One was
+/// killed before the last snapshot, and the other has ended cleanly after it.
+pub fn assert_gateways_resume(project: &Project) {
+    for name in ["killed", "ended"] {
+        let resumed = lines_of(project, &format!("resume {name}"), "resumed ");
+        assert_eq!(resumed, ["Some(21): Some(Ok(Some(190)))"], "{name}");
+    }
 }

@@ -1,6 +1,8 @@
-//! Checks that the directories of a typed service in the formats 5 to 7 still open whole.
+//! Checks that the directories of a typed service in the formats 5 to 8 still open whole.
 
 mod coding;
+mod faults;
+mod kinds;
 mod members;
 mod plain;
 mod production;
@@ -8,13 +10,13 @@ mod quotes;
 mod service;
 mod transcript;
 
-use std::{error::Error, fs, path::Path, process::ExitCode};
+use std::{error::Error, fs, path::Path, process::ExitCode, time::Duration};
 
 use taranis::{
-    Program,
+    Now, Program,
     cluster::{Cursor, QueryOptions},
     replay::RecordedLog,
-    typed::{Client, Consumer},
+    typed::{Client, Consumer, Gateway},
 };
 use taranis_runtime::testing::{FreshDir, free_ports, kept};
 
@@ -87,9 +89,28 @@ fn run(arguments: &[String]) -> Result<ExitCode, Box<dyn Error>> {
                 }
             }
         }
+        [_, command, name, endpoints] if command == "resume" => resume(name, endpoints)?,
         _ => return Ok(Program::new(both_versions).run(arguments)),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Has the gateway with the id file `gateways/NAME.id` pay 1 into the account `name`.
+fn resume(name: &str, endpoints: &str) -> Result<(), Box<dyn Error>> {
+    let gateway = Gateway::<Bank>::connect(endpoints, 64)?;
+    let mut gateway = gateway.with_id_file(format!("gateways/{name}.id"))?;
+    let (mut sent, mut outcome) = (None, None);
+    while outcome.is_none() {
+        gateway.poll(Now::read(), |_, it| outcome = Some(it))?;
+        if let (None, Some(number)) = (sent, gateway.next_number()) {
+            let (account, amount) = (name.to_owned(), 1);
+            gateway.send(BankRequest::Pay(Payment { account, amount }), Now::read())?;
+            sent = Some(number);
+        }
+        gateway.wait(Duration::from_millis(10))?;
+    }
+    println!("resumed {sent:?}: {outcome:?}");
+    Ok(())
 }
 
 #[test]

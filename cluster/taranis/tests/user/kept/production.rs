@@ -1,4 +1,4 @@
-//! Checks that production clusters in the formats 6 and 7 continue with their settings, keys and data.
+//! Checks that production clusters in the formats 6 to 8 continue with their settings, keys and data.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
@@ -6,7 +6,7 @@ use taranis_runtime::testing::kept;
 
 use super::{
     assert_replays,
-    members::{Members, assert_continues},
+    members::{Members, assert_continues, assert_gateways_resume},
 };
 use crate::dev_cluster::Project;
 
@@ -24,6 +24,10 @@ const TRANSCRIPT_6: &str = include_str!("../../../../tests/kept/0.1.5-ea0d1aaf.t
 /// every machine sees the data as after a reboot.
 const FORMAT_7: &[u8] = include_bytes!("../../../../tests/kept/0.1.6-aca669ba-production.cluster");
 const TRANSCRIPT_7: &str = include_str!("../../../../tests/kept/0.1.6-aca669ba-production.txt");
+/// The same in format 8, written by the unchanged commit `8ae8805c`. Two gateways, whose id files are in `gateways`,
+/// have sent packed requests, and the snapshot after the first has its outcomes. `backup` has a copy of everything.
+const FORMAT_8: &[u8] = include_bytes!("../../../../tests/kept/0.2.0-8ae8805c-production.cluster");
+const TRANSCRIPT_8: &str = include_str!("../../../../tests/kept/0.2.0-8ae8805c-production.txt");
 const CLIENT: [(&str, &str); 4] = [
     ("TARANIS_ENCRYPTION", "require"),
     ("TARANIS_ENCRYPTION_PEERS", "members"),
@@ -41,6 +45,11 @@ fn the_log_and_each_snapshot_of_aca669ba_replay_to_the_same_output_and_state() {
     assert_replays("kept-7", FORMAT_7, 2, TRANSCRIPT_7);
 }
 
+#[test]
+fn the_log_and_each_snapshot_of_8ae8805c_replay_to_the_same_output_and_state() {
+    assert_replays("kept-8", FORMAT_8, 2, TRANSCRIPT_8);
+}
+
 /// Returns the lines of a member's `roster.dat` with its incarnation and its cluster's identity.
 fn identities(project: &Project, id: usize) -> Vec<String> {
     let roster = project.read(&format!("node-{id}/cluster/roster.dat"));
@@ -50,15 +59,35 @@ fn identities(project: &Project, id: usize) -> Vec<String> {
 
 #[test]
 fn members_continue_with_the_production_directories_of_ea0d1aaf_and_record_their_identity() {
-    continue_with(FORMAT_6, TRANSCRIPT_6);
+    continue_with(FORMAT_6, TRANSCRIPT_6, |_| {});
 }
 
 #[test]
 fn members_continue_with_the_production_directories_of_aca669ba() {
-    continue_with(FORMAT_7, TRANSCRIPT_7);
+    continue_with(FORMAT_7, TRANSCRIPT_7, |_| {});
 }
 
-fn continue_with(packed: &[u8], transcript: &str) {
+#[test]
+fn members_and_gateways_continue_with_the_production_directories_of_8ae8805c() {
+    continue_with(FORMAT_8, TRANSCRIPT_8, assert_gateways_resume);
+}
+
+#[test]
+fn members_continue_with_copies_of_the_backup_of_8ae8805c() {
+    let mut project = Project::new("kept");
+    for id in 0..3 {
+        kept::unpack(FORMAT_8, &project.disk.join(id.to_string())).unwrap();
+    }
+    let _members = Members::start(&mut project, |id, _| {
+        format!(
+            "--set archive.dir={id}/backup/archive --set cluster.dir={id}/backup/cluster \
+             --set cluster.member_id={id} --set process.threading_mode=AUTO"
+        )
+    });
+    assert_continues(&project, TRANSCRIPT_8);
+}
+
+fn continue_with(packed: &[u8], transcript: &str, go_on: fn(&Project)) {
     let mut project = Project::new("kept");
     kept::unpack(packed, project.disk.path()).unwrap();
     for name in ["node-0", "node-1", "node-2", "client"] {
@@ -72,6 +101,7 @@ fn continue_with(packed: &[u8], transcript: &str) {
     });
     project.variables = CLIENT.into();
     assert_continues(&project, transcript);
+    go_on(&project);
 
     for (id, before) in before.into_iter().enumerate() {
         assert_eq!(identities(&project, id), before);

@@ -1,4 +1,4 @@
-//! The service that has written `0.1.6-aca669ba-coding.cluster`. Its types and logic must never change.
+//! The service that has written the directories of `coding` and `faults`. Its types and logic must never change.
 #![expect(
     clippy::disallowed_types,
     reason = "users keep their state in hash maps"

@@ -1,7 +1,10 @@
-//! Tests that members start from directories in format 3.
+//! Tests that members start from directories in the formats 3 and 8.
 //!
 //! A roster holds the members' addresses, so these directories are opened in the simulator, whose
 //! machines have those addresses.
+
+mod faults;
+mod outcomes;
 
 use std::fs;
 
@@ -23,7 +26,7 @@ use crate::{
 /// voters, and `cluster add` added a learner. One `taranis request --exactly-once` sent 20 bids
 /// before a snapshot and a leadership transfer, and 3 after them. A second one then sent 5. Both
 /// were killed, and after their sessions had timed out, `cluster abort` stopped the members.
-const RELEASED: &[u8] = include_bytes!("../../../../tests/kept/0.1.0-7131d61c.cluster");
+const RELEASED: &[u8] = include_bytes!("../../../../../tests/kept/0.1.0-7131d61c.cluster");
 const BIDS: ServiceState = ServiceState {
     count: 28,
     digest: 2_546_356_127_138_859_151,
@@ -36,8 +39,8 @@ const VOTERS: [usize; 3] = [0, 1, 2];
 const LEARNER: usize = 3;
 
 /// Copies the files of a real directory to a machine.
-fn copy(stage: &mut RosterStage, at: usize, from: &Path, to: &Path) {
-    let (host, simulation) = (stage.host(at), &mut stage.cluster.simulation);
+fn copy(stage: &mut SimCluster, at: usize, from: &Path, to: &Path) {
+    let (host, simulation) = (stage.host(at), &mut stage.simulation);
     simulation.create_directory(host, to).unwrap();
     let shared = simulation.place("copy", host).name_source();
     for file in fs::read_dir(from).unwrap() {
@@ -51,6 +54,35 @@ fn copy(stage: &mut RosterStage, at: usize, from: &Path, to: &Path) {
             simulation.write_file(host, &path, &bytes).unwrap();
         }
     }
+}
+
+/// Gives the machines the directories of `tests/kept/0.2.0-8ae8805c-NAME.cluster`, and returns the unpacked files.
+///
+/// The unchanged commit `8ae8805c` wrote them in the simulator, where `node3` is a backup. Unless a test says
+/// otherwise, the members were static, ran [`Counting`] with the default storage settings, and were killed.
+fn load(stage: &mut SimCluster, name: &str) -> FreshDir {
+    let kept_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept");
+    let packed = fs::read(kept_dir.join(format!("0.2.0-8ae8805c-{name}.cluster"))).unwrap();
+    let unpacked = FreshDir::on_disk(&format!("released-{name}"));
+    kept::unpack(&packed, unpacked.path()).unwrap();
+    for at in 0..=BACKUP {
+        for name in ["archive", "cluster"] {
+            let from = unpacked.join(format!("node{at}/{name}"));
+            if from.exists() {
+                copy(stage, at, &from, &data(name));
+            }
+        }
+        // No simulation that wrote them has taken this long.
+        stage.act(Act::StepEpoch(stage.host(at), 120 * SECOND_NS as i64));
+    }
+    unpacked
+}
+
+fn default_storage(settings: &mut NodeSettings) {
+    let defaults = NodeSettings::default().archive.storage;
+    let storage = &mut settings.archive.storage;
+    storage.file_sync_level = defaults.file_sync_level;
+    storage.record_checksum = defaults.record_checksum;
 }
 
 fn start_released() -> RosterStage {
