@@ -118,9 +118,9 @@ def keys(release: str) -> dict[str, str]:
 
 
 def upgrade_released(release: str) -> None:
-    run(f"helm install {release} {RELEASED}")
+    run(f"helm install {release} {RELEASED} --set encryption.mode=off")
     settle(release, 3)
-    for flags in "", "--reuse-values", "--set production=true", "--set encryption.secretName=keys":
+    for flags in "--reset-values", "--set production=true", "--set encryption.secretName=keys":
         is_refused(release, flags, "runs without encryption")
     before = uids(release)
     down.add(f"{release}-0")
@@ -145,7 +145,7 @@ def upgrade_released(release: str) -> None:
 
 def upgrade_released_without_encryption(release: str) -> None:
     """The release has static members, and has kept its whole log."""
-    run(f"helm install {release} {RELEASED} --set env.TARANIS_MEMBERSHIP_MODE=static")
+    run(f"helm install {release} {RELEASED} --set encryption.mode=off,env.TARANIS_MEMBERSHIP_MODE=static")
     run(f"kubectl set env statefulset/{release} TARANIS_CLUSTER_SNAPSHOTS_KEPT-")
     settle(release, 3)
     is_refused(release, "--set encryption.mode=off,members=5", "has static members")
@@ -163,8 +163,7 @@ def upgrade_released_production(release: str) -> None:
     is_refused(release, "--reuse-values --set env.TARANIS_ENCRYPTION=off", "requires encryption")
     before = variables(release)
     run(f"helm upgrade {release} {CHART} --reuse-values")
-    expected = before | {"AERON_CLUSTER_STARTUP_CANVASS_TIMEOUT": "20s"}
-    expect(variables(release) == expected, "its settings stay, so that even an old image syncs")
+    expect(variables(release) == before, "its settings stay")
     print(f"{release}: the released chart for production is upgraded in one step.")
 
 

@@ -73,7 +73,7 @@ export_encryption() {
 
 # Prints the folder with the sources of commit $1 or of the latest release, and unpacks them if needed.
 released_sources() {
-    local commit=${1:-${TARANIS_RELEASED:-aca669ba}}
+    local commit=${1:-${TARANIS_RELEASED:-8ae8805c}}
     local folder=$PWD/target/released/$commit
     if [[ ! -d $folder ]]; then
         git cat-file -e "$commit^{commit}" ||

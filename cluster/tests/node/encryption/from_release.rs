@@ -1,4 +1,4 @@
-//! A cluster of the released build, which runs on a network with the plain defaults, reaches the current
+//! A cluster of the released build, which runs on a network without encryption, reaches the current
 //! build and its defaults while it serves a client.
 
 use std::{
@@ -33,7 +33,6 @@ impl Cluster {
         let mut nodes = Nodes::configure(test, Some(hosts), ALL.len(), &[]);
         let released = released_binary();
         for id in ALL {
-            edit(&nodes, id, |text| text.replace(UNENCRYPTED, ""));
             start(&mut nodes, id, &released);
         }
         nodes.await_first_leader();
@@ -96,7 +95,9 @@ fn a_plain_cluster_on_a_network_is_encrypted_in_two_passes_and_loses_no_bid() {
     for id in ALL {
         let (key, trusted) = (keys.path(DRIVERS[id].0), keys.path("trusted"));
         let section = format!("[encryption]\n{PREFER}key = {key:?}\ntrusted = {trusted:?}\n");
-        edit(&cluster.nodes, id, |text| text + &section);
+        edit(&cluster.nodes, id, |text| {
+            text.replace(UNENCRYPTED, "") + &section
+        });
     }
     // A machine may reboot before it has the new binary.
     let rebooted = cluster.nodes.await_leader();
@@ -123,26 +124,5 @@ fn a_plain_cluster_on_a_network_is_encrypted_in_two_passes_and_loses_no_bid() {
         let drops = |id: &usize| nodes.counter(*id, type_id::PLAIN_DATAGRAMS_DROPPED) > Some(0);
         ALL.iter().all(drops).then_some(())
     });
-    cluster.finish();
-}
-
-#[test]
-#[ignore = "needs TARANIS_RELEASED_BINARY; `.ci/run full` builds that binary and runs this test"]
-fn a_plain_cluster_on_a_network_stays_plain_only_with_encryption_off_and_loses_no_bid() {
-    let Some(mut cluster) = Cluster::start("node-upgrade-off") else {
-        return;
-    };
-    let unprepared = (cluster.nodes.await_leader() + 1) % 3;
-    cluster.nodes.terminate(unprepared);
-    cluster.nodes.start_node(unprepared);
-    let log = cluster.nodes.await_end(unprepared);
-    assert!(log.contains("TARANIS_ENCRYPTION=off"), "{log}");
-    start(&mut cluster.nodes, unprepared, &cluster.released);
-    cluster.await_progress();
-
-    for id in ALL {
-        edit(&cluster.nodes, id, |text| format!("{UNENCRYPTED}{text}"));
-    }
-    cluster.roll();
     cluster.finish();
 }

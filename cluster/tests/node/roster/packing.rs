@@ -1,4 +1,4 @@
-//! Tests of packed requests and kept outcomes, on real nodes and beside programs that know neither
+//! Tests of packed requests and kept outcomes, on real nodes and beside Java and the last release
 //! (09 §19.4 O 10, O 11).
 
 use std::{env, fs, os::unix::fs::symlink, process::Command};
@@ -288,9 +288,15 @@ fn packed_bids_are_applied_and_answered_once_across_power_cuts() {
     );
 }
 
-/// Packs requests, makes the member static, and starts it with `start_other`: once before a snapshot, and once after
-/// it. Each time it must log a refusal, and leave the files usable.
-fn assert_refused_by(test: &str, refusal: &str, start_other: impl Fn(&mut Nodes)) {
+/// Packs requests, makes the member static, and starts it with Java: once before a snapshot, and once after it. Each
+/// time it must log a refusal, and leave the files usable.
+#[test]
+#[ignore = "long"]
+fn a_java_member_refuses_a_packed_log_and_its_snapshots() {
+    if program().command().is_none() {
+        return;
+    }
+    let test = "packing-java";
     let mut cluster = Cluster::configure(test, None, 1, &[0], &LONG_TIMEOUTS);
     cluster.found(&[0]);
     let mut gateway = Gateway::start(test, &cluster.nodes);
@@ -308,9 +314,13 @@ fn assert_refused_by(test: &str, refusal: &str, start_other: impl Fn(&mut Nodes)
     let before = packed(nodes);
     for _ in 0..2 {
         let logged = nodes.log(0).len();
-        start_other(nodes);
-        let has_refused = || nodes.log(0)[logged..].contains(refusal).then_some(());
-        until("the other program refuses", has_refused);
+        start_java(nodes, 0);
+        let has_refused = || {
+            nodes.log(0)[logged..]
+                .contains("incompatible")
+                .then_some(())
+        };
+        until("Java refuses", has_refused);
         assert!(!nodes.has_settled(0), "{}", nodes.logs());
         nodes.kill(0);
         forget_marks(nodes, 0);
@@ -325,25 +335,8 @@ fn assert_refused_by(test: &str, refusal: &str, start_other: impl Fn(&mut Nodes)
 }
 
 #[test]
-#[ignore = "long"]
-fn a_java_member_refuses_a_packed_log_and_its_snapshots() {
-    if program().command().is_some() {
-        assert_refused_by("packing-java", "incompatible", |nodes| start_java(nodes, 0));
-    }
-}
-
-#[test]
 #[ignore = "needs TARANIS_RELEASED_BINARY"]
-fn the_release_refuses_a_packed_log_and_its_snapshots() {
-    let released = released_binary();
-    assert_refused_by("packing-released", "incompatible", |nodes| {
-        start_released(nodes, 0, &released)
-    });
-}
-
-#[test]
-#[ignore = "needs TARANIS_RELEASED_BINARY"]
-fn nothing_is_packed_while_the_release_runs_and_it_loads_snapshots_with_outcomes() {
+fn each_release_reads_the_packs_of_the_other_and_repeats_its_outcomes() {
     let (test, released) = ("packing-upgrade", released_binary());
     let mut cluster = Cluster::configure(test, None, 3, &ALL, &LONG_TIMEOUTS);
     cluster.expect(cluster.offline(0, "init"), 0, "founds cluster");
@@ -354,13 +347,12 @@ fn nothing_is_packed_while_the_release_runs_and_it_loads_snapshots_with_outcomes
     cluster.await_roles(&ALL, &[]);
     make_leader(&cluster.nodes, 0);
     let mut gateway = Gateway::start(test, &cluster.nodes);
-    gateway.bid(&cluster.nodes, 5_000);
+    gateway.bid_until_packed(&cluster.nodes, 0);
     gateway.lose_answers(&cluster.nodes);
     take_snapshot(&cluster.nodes, &ALL, 0);
     gateway.bid(&cluster.nodes, 5_000);
-    assert_eq!(gateway.lost, 0);
 
-    // Member 1 goes back to the release, and leads. Its container has kept no outcomes.
+    // Member 1 goes back to the release, and leads.
     cluster.nodes.terminate(1);
     let logged = cluster.nodes.log(1).len();
     start_released(&mut cluster.nodes, 1, &released);
@@ -370,26 +362,15 @@ fn nothing_is_packed_while_the_release_runs_and_it_loads_snapshots_with_outcomes
     gateway.bid(&cluster.nodes, 5_000);
     gateway.lose_answers(&cluster.nodes);
     gateway.bid(&cluster.nodes, 5_000);
-    assert_eq!(gateway.lost, WINDOW as i64);
 
     make_leader(&cluster.nodes, 0);
     for id in [1, 2] {
         gateway.bid(&cluster.nodes, 5_000);
-        let marks = events(&log_of(&cluster.nodes, 0)).into_iter();
-        assert_eq!(
-            marks
-                .filter(|it| it.kind == EventKind::Packing || is_packed(it))
-                .count(),
-            0
-        );
         cluster.nodes.terminate(id);
         cluster.nodes.start_node(id);
         cluster.await_roles(&ALL, &[]);
     }
-    gateway.bid_until_packed(&cluster.nodes, 0);
+    gateway.bid(&cluster.nodes, 5_000);
     let auctions = cluster.nodes.await_bids(gateway.sent);
-    assert_eq!(
-        (&auctions[..], gateway.lost),
-        (&[auctions[0]; 3][..], WINDOW as i64)
-    );
+    assert_eq!((&auctions[..], gateway.lost), (&[auctions[0]; 3][..], 0));
 }

@@ -19,12 +19,6 @@
 {{- $_ := set $env $name $value }}
 {{- end }}
 {{- end }}
-{{- /* A release that names these defaults keeps them, because its image may be older than 0.2.0. */}}
-{{- range $name, $value := dict "AERON_ARCHIVE_FILE_SYNC_LEVEL" "1" "AERON_ARCHIVE_CATALOG_FILE_SYNC_LEVEL" "1" "AERON_ARCHIVE_RECORD_CHECKSUM" "CRC-32C" }}
-{{- if contains (toJson (dict "name" $name "value" $value)) $live }}
-{{- $_ := set $env $name $value }}
-{{- end }}
-{{- end }}
 {{- if .Values.production }}
 {{- /* The snapshots' distance is shorter than that of init-config, so that the log fits the default volume. */}}
 {{- $env = merge (dict

@@ -1,4 +1,4 @@
-//! Rolls a cluster of the example `venue` from release 0.1.6 to this build, while a gateway of that release sends.
+//! Rolls a cluster of the example `venue` from the last release to this build, while a gateway of that release sends.
 
 use std::{
     env, fs,
@@ -70,7 +70,8 @@ impl Site {
         assert!(output.status.success(), "{output:?}");
     }
 
-    fn await_status(&self, build: &Build, what: &str, holds: impl Fn(&str) -> bool) {
+    /// Waits until all members are healthy, and none leaves out a check.
+    fn await_status(&self, build: &Build, what: &str) {
         until(what, || {
             let output = self.tool(
                 build,
@@ -80,7 +81,7 @@ impl Site {
             // The warnings after the table name the settings that differ.
             let mut members = text.lines().take(4);
             assert!(!members.any(|it| it.contains("differ")), "{text}");
-            (output.status.success() && holds(&text)).then_some(())
+            (output.status.success() && !text.contains("not checked")).then_some(())
         });
     }
 
@@ -125,10 +126,9 @@ fn a_typed_cluster_rolls_from_the_release_under_the_load_of_its_gateway() {
         members,
         endpoints,
     };
-    let is_unchecked = |status: &str| status.contains("not checked");
 
     let mut members = [0, 1, 2].map(|id| site.start(&released, id));
-    site.await_status(&released, "the released members serve", |_| true);
+    site.await_status(&released, "the released members serve");
     let (runs, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
     thread::scope(|scope| {
         let _end = SetOnDrop(&is_over);
@@ -151,18 +151,17 @@ fn a_typed_cluster_rolls_from_the_release_under_the_load_of_its_gateway() {
             stop(member);
             *member = site.start(&current, id);
             await_a_whole_run();
+            site.await_status(&current, "the member serves");
             if id < 2 {
-                site.await_status(&current, "the digests are not compared", is_unchecked);
                 site.snapshot(&current);
             }
         }
     });
-    site.await_status(&current, "all is compared", |it| !is_unchecked(it));
     site.send(&released);
 
     members.iter_mut().for_each(stop);
     members = [0, 1, 2].map(|id| site.start(&current, id));
-    site.await_status(&current, "all have restarted", |it| !is_unchecked(it));
+    site.await_status(&current, "all have restarted");
     site.send(&current);
     members.iter_mut().for_each(stop);
     for id in 0..3 {
