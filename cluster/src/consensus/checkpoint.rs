@@ -11,8 +11,8 @@ pub(crate) const NO_RANGE: i64 = -1;
 /// Each hash has a number, and its digests form a series of their own. Their `service_id` is the service's plus
 /// this many times that number. The number of a service's own `digest` is 0.
 pub(crate) const HASH_FACTOR: i32 = 16;
-/// What the hash of a typed service's whole state adds to the `service_id`. The hashes 1 and 2 are those of
-/// earlier releases, whose services may still send them.
+/// What the hash of a typed service's whole state adds to the `service_id`. The hashes 1 and 2 occur only in
+/// checkpoints that were stored in format 7 or before.
 pub(crate) const WHOLE_STATE: i32 = 3 * HASH_FACTOR;
 
 /// Returns the series of a service, its own `digest` first.

@@ -213,8 +213,7 @@ impl Dispatch<'_> {
         if is_activation(event) {
             self.safeguards.on_activation(state, self.service);
         }
-        let is_new_log = event.term_base_log_position == 0 && !is_activation(event);
-        (self.safeguards).record_types(state, self.service, is_new_log);
+        self.safeguards.record_types(state, self.service);
         if is_activation(event) {
             return state.apply(self.peers, "on_version_change", None, |cluster| {
                 self.service.on_version_change(cluster, previous)

@@ -16,7 +16,7 @@ use crate::consensus::{
     checkpoint::{Checkpoint, CheckpointQuery},
     codecs::{
         ServiceControl, SessionMessageHeader,
-        digest::{EndReads, MemberReleases, ServiceDigest},
+        digest::{EndReads, ServiceDigest},
         query::Query,
         repair::{KeepSnapshot, NewestSnapshot},
         service::{CloseSession, JoinLog, ServiceAck, recording_of},
@@ -286,7 +286,6 @@ pub(crate) enum ControlCommand {
     NewestSnapshot(NewestSnapshot),
     KeepSnapshot(KeepSnapshot),
     EndReads,
-    Releases(MemberReleases),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -369,13 +368,11 @@ fn to_command(
             let source = || OutputSource::decode(message).ok().map(Source::from);
             let newest = || NewestSnapshot::decode(message).ok();
             let kept = || KeepSnapshot::decode(message).ok();
-            let releases = || MemberReleases::decode(message).ok();
             query
                 .map(ControlCommand::Checkpoint)
                 .or_else(|| source().map(ControlCommand::OutputSource))
                 .or_else(|| newest().map(ControlCommand::NewestSnapshot))
                 .or_else(|| kept().map(ControlCommand::KeepSnapshot))
-                .or_else(|| releases().map(ControlCommand::Releases))
         }
     })
 }

@@ -184,7 +184,7 @@ impl Running {
         if !self.state.module().flush()? {
             return Ok(0);
         }
-        let mut work = self.poll_commands(service);
+        let mut work = self.poll_commands();
         let is_overtaken = self.next_join.is_some();
         let taken = self.snapshots.work(
             &mut self.state,
@@ -276,12 +276,12 @@ impl Running {
     /// Handles all pending commands. None may be left when the log is next read: the commit
     /// position may have advanced past a join request, and beyond that point the old log does not
     /// hold the committed data.
-    fn poll_commands(&mut self, service: &dyn ClusteredService) -> usize {
+    fn poll_commands(&mut self) -> usize {
         let mut taken = 0_usize;
         loop {
             match self.control.poll(&mut self.queries) {
                 Ok((0, _)) => return taken,
-                Ok((_, Some(command))) => self.on_command(command, service),
+                Ok((_, Some(command))) => self.on_command(command),
                 Ok((_, None)) => {}
                 Err(error) => self.state.report(error),
             }
@@ -289,7 +289,7 @@ impl Running {
         }
     }
 
-    fn on_command(&mut self, command: ControlCommand, service: &dyn ClusteredService) {
+    fn on_command(&mut self, command: ControlCommand) {
         match command {
             ControlCommand::Join(join) => {
                 if let Log::Joined(log) = &mut self.log {
@@ -308,9 +308,6 @@ impl Running {
             }
             ControlCommand::Checkpoint(query) => {
                 self.safeguards.on_query(&self.state, &query);
-            }
-            ControlCommand::Releases(notice) => {
-                (self.safeguards).on_releases(&mut self.state, service, notice);
             }
         }
     }

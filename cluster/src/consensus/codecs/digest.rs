@@ -25,25 +25,18 @@ sbe::messages! {
         /// The id of the service, plus 16 times the number of the hash, plus 256 times the version of its
         /// `digest` function. Digests of different hashes or versions are thus never compared.
         service_id: i32,
-        /// Whether the outputs include a response to a client. Earlier releases do not say.
-        has_responses: Option<bool> = since 17 or None,
+        /// Whether the outputs include a response to a client.
+        has_responses: bool,
         /// Whether the service takes digests of its state, in this series or in another.
-        has_digest: Option<bool> = since 17 or None,
+        has_digest: bool,
         /// Whether it should take them, and leaves them out.
-        is_left_out: bool = since 17 or false,
+        is_left_out: bool,
     }
 
     /// A consensus module's notice to its services that they differ. They drop their waiting queries, and
     /// send their consumers nothing more.
     EndReads = 1066, block 4 {
         member_id: i32,
-    }
-
-    /// A consensus module's notice to a service of what the members' digests show about their releases.
-    MemberReleases = 1067, block 8 {
-        service_id: i32,
-        /// Whether the service runs on 0.2.0 or later on every member. Otherwise one has an earlier release.
-        are_current: bool,
     }
 }
 

@@ -93,23 +93,15 @@ sbe::messages! {
         log_position: i64,
     }
 
-    /// A request for a range of a service's output stream, which lies within one page. Only a member
-    /// that is limited to pages sends it.
-    OutputQuery = 1053, block 20 {
-        position: i64,
-        length: i32,
-        /// As in [`LogQuery`]. It also identifies the service.
-        format: i32,
-        member_id: i32,
-    }
-
-    /// An [`OutputQuery`] that only a member with the same messages answers.
-    HashedOutputQuery = 1059, block 36 {
+    /// A request for a range of a service's output stream, which lies within one page. Only a member with the same
+    /// messages answers.
+    OutputQuery = 1059, block 36 {
         position: i64,
         /// The start of a message after the range, and the hash of all messages before that one.
         cursor_position: i64,
         cursor_hash: i64,
         length: i32,
+        /// As in [`LogQuery`]. It also identifies the service.
         format: i32,
         member_id: i32,
     }

@@ -27,8 +27,8 @@ use super::{
         read_index::{Confirm, Echo, Grant, ReadIndex},
     },
     repair::{
-        HashedOutputQuery, LogBytes, LogQuery, NewestSnapshot, NewestSnapshotQuery, OutputBytes,
-        OutputQuery, SnapshotWanted, TailAnswer, TailQuery,
+        LogBytes, LogQuery, NewestSnapshot, NewestSnapshotQuery, OutputBytes, OutputQuery,
+        SnapshotWanted, TailAnswer, TailQuery,
     },
     resumption::{AnswersPending, ResumeToken},
     roster::{ChangeAnswer, ChangeRequest, Hello, RosterMessage},
@@ -86,7 +86,6 @@ sbe::dispatch! {
         NewestSnapshotQuery,
         NewestSnapshot,
         OutputQuery,
-        HashedOutputQuery,
         OutputBytes<'a>,
         CheckpointQuery,
         CheckpointAnswer<'a>,

@@ -170,8 +170,7 @@ impl LogRepair {
 
     /// Has the archive read and verify what a member asks for, before the position `verified`.
     pub(super) fn on_query(&self, query: &LogQuery, verified: i64, needs: &mut RepairNeeds<'_>) {
-        // A member that sends an empty query takes an answer to mean that its comparison is ignored.
-        if query.member_id < 0 || query.length == 0 {
+        if query.member_id < 0 {
             return;
         }
         let (member_id, elections) = (query.member_id, self.elections);

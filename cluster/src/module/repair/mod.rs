@@ -61,7 +61,7 @@ needs! {
     struct RepairNeeds;
     mut: archive, recording_log, store, control, faults, outbox, repair_start;
     ref: aeron, context, own, members, login, recording, log, now, election, peers, counters,
-        comparison, services;
+        services;
 }
 
 /// What a member's startup passes on to its repairs.

@@ -16,7 +16,7 @@ use super::{RepairNeeds, frames::UNIT, log::BLOCK, ranges::DamagedRanges, reads}
 use crate::consensus::{
     codecs::{
         ConsensusMessage,
-        repair::{HashedOutputQuery, OutputBytes, OutputQuery},
+        repair::{OutputBytes, OutputQuery},
     },
     output::{Cursor, MESSAGE_MAX, TERM_LENGTH},
     protocol::To,
@@ -81,16 +81,8 @@ impl OutputRepair {
     /// Has the archive read what a member asks for, or write what a member has supplied.
     pub(super) fn on_message(&self, message: &ConsensusMessage<'_>, needs: &mut RepairNeeds<'_>) {
         match *message {
-            ConsensusMessage::OutputQuery(_) if needs.comparison.state_differs() => {}
-            ConsensusMessage::OutputQuery(query) => read_for(query, needs),
-            ConsensusMessage::HashedOutputQuery(hashed) => {
-                let (position, hash) = (hashed.cursor_position, hashed.cursor_hash);
-                let query = OutputQuery {
-                    position: hashed.position,
-                    length: hashed.length,
-                    format: hashed.format,
-                    member_id: hashed.member_id,
-                };
+            ConsensusMessage::OutputQuery(query) => {
+                let (position, hash) = (query.cursor_position, query.cursor_hash);
                 if needs.services.reports().output_hash_at(position) == Some(hash) {
                     read_for(query, needs);
                 } else if (0..i64::MAX - BLOCK).contains(&position) && position % UNIT as i64 == 0 {
@@ -190,7 +182,7 @@ fn read(range: Range<i64>, format: i32, purpose: Purpose, needs: &mut RepairNeed
 }
 
 fn ask(wanted: &Damage, cursor: Cursor, needs: &mut RepairNeeds<'_>) {
-    let query = HashedOutputQuery {
+    let query = OutputQuery {
         position: wanted.range.start,
         cursor_position: cursor.position,
         cursor_hash: cursor.hash,

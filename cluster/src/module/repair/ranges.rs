@@ -21,8 +21,8 @@ pub(super) struct DamagedRanges {
     query_due_ns: i64,
     /// The position from which the next query looks for damage.
     cursor: i64,
-    /// The unit of the next query, unless it is the widest. It shrinks while nothing comes, because an
-    /// earlier release supplies only a page, and the other logs may continue in another term within one.
+    /// The unit of the next query, unless it is the widest. It shrinks while nothing comes, because the
+    /// other logs may continue in another term within a unit.
     unit: Option<i64>,
     /// The end and the unit of the last query.
     queried: (i64, i64),

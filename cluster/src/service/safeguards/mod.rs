@@ -30,6 +30,8 @@ use crate::{
     storage::mark::ClusterMark,
 };
 
+const REPLAYED_STATE: &str = "the replayed state";
+
 /// The safeguards of one service.
 #[derive(Debug)]
 pub(crate) struct Safeguards {
@@ -38,8 +40,8 @@ pub(crate) struct Safeguards {
     whole: StateDigests,
     /// Whether the digests of a typed service's whole state are left out.
     is_whole_left_out: bool,
-    /// Whether all members run this service on 0.2.0 or later, once that is known.
-    are_members_current: Option<bool>,
+    /// The position of a stored digest with a former hash, while it shows the replayed state as not checked.
+    former_digest_position: Option<i64>,
     records: TypeRecords,
     /// The cluster time since which a typed service has had no record of its types.
     unrecorded_since: Option<i64>,
@@ -53,7 +55,7 @@ impl Safeguards {
             own_digest: OwnDigest::default(),
             whole: StateDigests::new(recovery.log_position),
             is_whole_left_out: false,
-            are_members_current: None,
+            former_digest_position: None,
             records: TypeRecords::default(),
             unrecorded_since: None,
             omissions: Omissions::default(),
@@ -99,7 +101,8 @@ impl Safeguards {
             WHOLE_STATE => self.whole.request(query.position),
             series if series % HASH_FACTOR == 0 && query.position > self.checkpoints.position() => {
                 let verdict = Verdict::not_checked("an earlier release has stored another digest");
-                self.omissions.show(state, "the replayed state", &verdict);
+                self.omissions.show(state, REPLAYED_STATE, &verdict);
+                self.former_digest_position = Some(query.position);
             }
             _ => {}
         }
@@ -230,9 +233,8 @@ impl Safeguards {
             Some(_) => (!self.is_whole_left_out, self.is_whole_left_out),
             None => (self.own_digest.is_present(), self.own_digest.has_panicked()),
         };
-        let has_other_hash = self.has_other_hash_than_a_member(state, service);
         let own_id = state.context().service_id;
-        let vote = |digest: StateDigest| ServiceDigest {
+        state.module().send_digest(&ServiceDigest {
             from_position,
             to_position: log_position,
             // A service may respond only while it leads, so this interval's output would match nobody's.
@@ -245,29 +247,15 @@ impl Safeguards {
             state: digest.value,
             member_id: standing.member_id.unwrap_or(-1),
             service_id: with_version(own_id, digest.version),
-            has_responses: Some(stretch.has_responses),
-            // A digest that cannot be compared excuses no other output.
-            has_digest: Some(has_digest && !has_other_hash),
+            has_responses: stretch.has_responses,
+            has_digest,
             is_left_out,
-        };
-        state.module().send_digest(&vote(digest));
-        // Outputs are compared only under the same version, and a member with the former hash sends them under
-        // the service's own.
-        let version = self.own_digest.declared_version();
-        if has_other_hash && digest.version != version {
-            let value = None;
-            (state.module()).send_digest(&vote(StateDigest { value, version }));
+        });
+        // Beyond that position, the members compare their states with each other.
+        let is_passed = |position: &mut i64| *position < log_position;
+        if self.former_digest_position.take_if(is_passed).is_some() {
+            self.omissions.show(state, REPLAYED_STATE, &Verdict::Equal);
         }
-    }
-
-    /// Returns whether the service has a typed state, for which another member has the former hash, that of format 7.
-    fn has_other_hash_than_a_member(
-        &self,
-        state: &ServiceState,
-        service: &dyn ClusteredService,
-    ) -> bool {
-        let is_typed = types_of(service, state.standing().version).is_some();
-        self.are_members_current == Some(false) && (is_typed || self.own_digest.wraps_typed())
     }
 
     #[inline]
@@ -355,8 +343,8 @@ impl Safeguards {
             state: value,
             member_id,
             service_id: with_version(service_id, place.digest_version),
-            has_responses: Some(false),
-            has_digest: Some(!self.is_whole_left_out),
+            has_responses: false,
+            has_digest: !self.is_whole_left_out,
             is_left_out: self.is_whole_left_out,
         });
     }

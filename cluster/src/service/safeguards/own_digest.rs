@@ -37,8 +37,6 @@ pub(super) struct StateDigest {
 #[derive(Debug, Default)]
 pub(super) struct OwnDigest {
     outcome: Outcome,
-    declared_version: u16,
-    wraps_typed: bool,
     last: StateDigest,
 }
 
@@ -58,9 +56,7 @@ impl OwnDigest {
         state: &mut ServiceState,
         service: &dyn ClusteredService,
     ) -> StateDigest {
-        let own = self.call(state, service);
-        let is_typed = own.is_some() && self.wraps_typed;
-        let version = self.declared_version ^ if is_typed { TYPED_VERSION } else { 0 };
+        let (own, version) = self.call(state, service);
         let end = state.output_cursor();
         let (value, version) = match own {
             own if end == Cursor::START => (own, version),
@@ -72,16 +68,20 @@ impl OwnDigest {
         self.last
     }
 
-    /// A typed service is not asked, because its state has a series of its own.
-    fn call(&mut self, state: &mut ServiceState, service: &dyn ClusteredService) -> Option<u64> {
+    /// Returns the service's digest and its version. A typed service is not asked, because its state has a series of
+    /// its own.
+    fn call(
+        &mut self,
+        state: &mut ServiceState,
+        service: &dyn ClusteredService,
+    ) -> (Option<u64>, u16) {
         if self.has_panicked() {
-            return None;
+            return (None, 0);
         }
         let is_typed = types_of(service, state.standing().version).is_some();
         HAS_HASHED_TYPED.set(false);
         let digest = || (!is_typed).then(|| service.digest()).flatten();
         let called = read_only(|| (digest(), service.digest_version()));
-        self.wraps_typed = HAS_HASHED_TYPED.get();
         self.outcome = match called {
             Some((Some(_), _)) => Outcome::Present,
             Some((None, _)) => Outcome::Absent,
@@ -91,21 +91,15 @@ impl OwnDigest {
             }
         };
         let (digest, version) = called.unwrap_or_default();
-        self.declared_version = version;
-        digest
+        let wraps_typed = digest.is_some() && HAS_HASHED_TYPED.get();
+        (
+            digest,
+            version ^ if wraps_typed { TYPED_VERSION } else { 0 },
+        )
     }
 
     pub(super) const fn last(&self) -> StateDigest {
         self.last
-    }
-
-    /// Returns the service's `digest_version`.
-    pub(super) const fn declared_version(&self) -> u16 {
-        self.declared_version
-    }
-
-    pub(super) const fn wraps_typed(&self) -> bool {
-        self.wraps_typed
     }
 
     pub(super) fn is_present(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use super::Safeguards;
 use crate::{
-    consensus::{codecs::digest::MemberReleases, types::TypesPart},
+    consensus::types::TypesPart,
     service::{
         clustered_service::ClusteredService,
         error::ContainerError,
@@ -83,47 +83,16 @@ impl Safeguards {
             .show(state, "the types of earlier clients", &verdict);
     }
 
-    /// Has a leader append the record of a typed service's types. It begins the exact coding in a new log, and
-    /// otherwise once all members have it.
+    /// Has a leader append the record of a typed service's types.
     pub(in crate::service) fn record_types(
         &self,
         state: &mut ServiceState,
         service: &dyn ClusteredService,
-        is_new_log: bool,
     ) {
         let key = key_of(state);
         if let Some(typed) = types_of(service, key.1).filter(|_| state.has_clients()) {
-            let so_far = is_new_log || self.records.is_exact();
-            let is_exact = self.are_members_current.unwrap_or(so_far);
-            (state.module()).queue_types(self.records.for_log(key, typed, is_exact));
+            state.module().queue_types(self.records.for_log(key, typed));
         }
-    }
-
-    /// Takes the consensus module's notice of the members' releases.
-    pub(in crate::service) fn on_releases(
-        &mut self,
-        state: &mut ServiceState,
-        service: &dyn ClusteredService,
-        notice: MemberReleases,
-    ) {
-        if notice.service_id != state.context().service_id {
-            return;
-        }
-        self.are_members_current = Some(notice.are_current);
-        if notice.are_current != self.records.is_exact() {
-            self.record_types(state, service, false);
-        }
-        if notice.are_current {
-            // The members compare their states with each other from now on.
-            (self.omissions).show(state, "the replayed state", &Verdict::Equal);
-        }
-        let verdict = match self.has_other_hash_than_a_member(state, service) {
-            true => {
-                Verdict::not_checked("a member runs an earlier release, which has another digest")
-            }
-            false => Verdict::Equal,
-        };
-        (self.omissions).show(state, "the other members' state", &verdict);
     }
 
     /// Returns the parts of the record in a snapshot.

@@ -3,7 +3,7 @@
 //! Each leader appends it to the log, at the start of its term and after an activation, and each snapshot has
 //! it. A build whose types would misread the data therefore stops, wherever it has got that data from.
 //!
-//! The record also says which clients the members refuse, on which all must agree whatever their release. So an
+//! The record also says which clients the members refuse, which must be the same in every replay. So an
 //! activation is first judged by the rules of format 6, and only the leader's next record can revise that.
 
 use taranis_runtime::sbe::{Decode as _, Message as _};
@@ -108,18 +108,17 @@ impl TypeRecords {
         true
     }
 
-    /// Returns the parts of the record that a leader appends.
+    /// Returns the parts of the record that a leader appends. The exact coding applies from there on.
     pub(in crate::service) fn for_log(
         &self,
         (service_id, version): (i32, u16),
         service: &dyn TypedService,
-        is_exact: bool,
     ) -> Vec<Vec<u8>> {
         let shapes = service.shapes_in_force(version, &self.shapes);
         let changes = self.revised.as_ref().unwrap_or(&self.changes);
         Self::split(
             (service_id, version),
-            &Self::encode(changes, &shapes, true, is_exact),
+            &Self::encode(changes, &shapes, true, true),
         )
     }
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Difference, DigestKind, Digests, Round, releases::Releases, round::Outcome};
+use super::{Difference, DigestKind, Digests, Round, round::Outcome};
 use crate::{
     consensus::{
         checkpoint::HASH_FACTOR,
@@ -37,7 +37,6 @@ pub(crate) struct DigestExchange {
     /// The earliest end of a round's wait for further digests.
     deadline_ns: Option<i64>,
     judge: Judge,
-    releases: Releases,
 }
 
 /// Acts on the rounds that change.
@@ -122,14 +121,9 @@ impl Component for DigestExchange {
 impl DigestExchange {
     fn compare(&mut self, digest: ServiceDigest, needs: &mut DigestExchangeNeeds<'_>) {
         let (members, voters) = (needs.members, &mut self.judge.voters);
-        let ids = || members.all().iter().map(|it| it.id);
-        if needs.context.rules.is_strict_or_mixed()
-            && let Some(notice) = self.releases.on_digest(&digest, ids())
-        {
-            needs.faults.check(needs.services.send_message(&notice));
-        }
+        let ids = members.all().iter().map(|it| it.id);
         voters.clear();
-        voters.extend(ids().filter(|id| members.is_voter(*id)));
+        voters.extend(ids.filter(|id| members.is_voter(*id)));
         let series = self.series.entry(digest.service_id % DIGEST_VERSION_FACTOR);
         if let Some(round) = series.or_default().add(digest, voters, needs.now.mono_ns) {
             self.judge.on_round(round, needs);
@@ -165,9 +159,6 @@ impl Judge {
         let was_fit = !needs.comparison.is_unfit();
         for difference in round.differences(&self.voters) {
             let is_own = difference.member_id == Some(own_id);
-            if is_own && difference.what == DigestKind::State {
-                needs.comparison.on_outvoted();
-            }
             if is_own && was_fit && outcome == Some((Outcome::Outvoted, difference.what)) {
                 needs.counters.on_difference();
                 self.fatal = Some(difference);

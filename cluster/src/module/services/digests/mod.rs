@@ -10,7 +10,6 @@
 //! changes.
 
 mod member;
-mod releases;
 mod round;
 #[cfg(test)]
 mod tests;

@@ -179,13 +179,8 @@ impl Round {
         let Some(own) = self.of(member_id) else {
             return false;
         };
-        let lacks_digest = |it: &ServiceDigest| it.has_digest == Some(false);
         let mut others = self.digests.iter().filter(|it| it.member_id != member_id);
-        // An earlier release does not say whether it has responded. Its count must show that.
-        let has_same_role = |it: &ServiceDigest| it.has_responses.is_some() || it.sent == own.sent;
-        own.has_digest.is_some()
-            && others.clone().all(has_same_role)
-            && (lacks_digest(own) || others.all(lacks_digest))
+        !own.has_digest || others.all(|it| !it.has_digest)
     }
 
     fn of(&self, member_id: i32) -> Option<&ServiceDigest> {
@@ -196,7 +191,7 @@ impl Round {
     fn values(&self, kind: DigestKind) -> impl Iterator<Item = (i32, i64)> + Clone {
         // Some services respond only on the leader. That is not a divergence, so the output is not
         // compared if a member has none, or if only some have responded.
-        let has = |responses| (self.digests.iter()).any(|it| it.has_responses == Some(responses));
+        let has = |responses| (self.digests.iter()).any(|it| it.has_responses == responses);
         let depends_on_role = self.digests.iter().any(|it| it.sent == 0) || has(true) && has(false);
         self.digests.iter().filter_map(move |it| match kind {
             DigestKind::Answers => (!depends_on_role).then_some((it.member_id, it.answers)),

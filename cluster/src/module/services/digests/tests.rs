@@ -15,8 +15,8 @@ fn service_digest(member_id: i32, answers: i64) -> ServiceDigest {
         state: None,
         member_id,
         service_id: 1,
-        has_responses: Some(true),
-        has_digest: Some(false),
+        has_responses: true,
+        has_digest: false,
         is_left_out: false,
     }
 }
@@ -81,14 +81,12 @@ fn learners_neither_outvote_nor_hold_up_a_voter() {
 
 #[test]
 fn output_decides_only_if_no_digest_could_show_an_equal_state() {
-    let (with, without, unknown) = (Some(true), Some(false), None);
+    let (with, without) = (true, false);
     for (own, others, decides) in [
         (with, with, false),
-        (with, unknown, false),
         (with, without, true),
         (without, with, true),
-        (without, unknown, true),
-        (unknown, unknown, false),
+        (without, without, true),
     ] {
         let mut all = with_answers(&[9, 5, 5]);
         for (digest, has_digest) in all.iter_mut().zip([own, others, others]) {
@@ -101,16 +99,6 @@ fn output_decides_only_if_no_digest_could_show_an_equal_state() {
             "{own:?} {others:?}"
         );
     }
-}
-
-/// Such followers do not say that their output is only timers.
-#[test]
-fn followers_of_an_earlier_release_do_not_outvote_a_leader_that_alone_responds() {
-    let mut all = with_answers(&[9, 5, 5]);
-    for follower in &mut all[1..] {
-        (follower.has_responses, follower.has_digest, follower.sent) = (None, None, 3);
-    }
-    assert_eq!(outcomes(&VOTERS, &all)[0][0], None);
 }
 
 #[test]

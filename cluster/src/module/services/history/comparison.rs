@@ -28,8 +28,6 @@ pub(crate) struct Comparisons {
     state: Option<i64>,
     output: Option<i64>,
     doubts: Vec<Doubt>,
-    /// Whether a majority has had another state than a running service.
-    is_outvoted: bool,
     /// Whether a voter differs from this member, and the digests that decide between them are awaited.
     is_split: bool,
     /// For each service, whether it leaves out the digests of its state.
@@ -62,7 +60,6 @@ impl Comparisons {
             state: None,
             output: None,
             doubts: Vec::new(),
-            is_outvoted: false,
             is_split: false,
             unchecked: [false; SERVICES_MAX],
         }
@@ -174,15 +171,6 @@ impl Comparisons {
     /// Returns whether the services' checkpoints may be added to the history.
     pub(super) fn extends_history(&self) -> bool {
         !self.has_left_history() && self.doubts.is_empty()
-    }
-
-    pub(crate) const fn on_outvoted(&mut self) {
-        self.is_outvoted = true;
-    }
-
-    /// Returns whether a service's state, and with it its output stream, is known to differ.
-    pub(crate) fn state_differs(&self) -> bool {
-        self.is_outvoted || self.has_left_history()
     }
 
     /// Returns whether this member compares its digests with the others'.
