@@ -27,7 +27,7 @@ pub(crate) struct Origin {
 }
 
 /// Chooses how to reach the archives of members that have a response endpoint: through that
-/// endpoint, or without it. Earlier releases did not use that endpoint, so it may be unreachable.
+/// endpoint, or without it. Nothing else needs that endpoint, so it may be unreachable.
 /// After an unanswered attempt, the next one takes the other route.
 #[derive(Debug, Default)]
 pub(crate) struct ArchiveRoutes {

@@ -1,5 +1,5 @@
 //! What members know about other nodes, for the status. Each message follows the end of one of Aeron's, where
-//! Java and earlier releases ignore it (08 §1.1).
+//! Java ignores it (08 §1.1).
 
 use taranis_runtime::sbe::{self, Group};
 
@@ -39,7 +39,7 @@ sbe::entries! {
         phase: i32,
     }
 
-    /// A backup at its last query. Java's backups and earlier releases report none of the optional values.
+    /// A backup at its last query. Java's backups report none of the optional values.
     KnownBackup<'a>, block 32 {
         age_ms: i64,
         backup_id: Option<i64>,

@@ -1,5 +1,5 @@
-//! The messages that record the types of a typed service (09 §19.4 Y 7). Aeron's members and services, and
-//! earlier releases, ignore them (08 §1.1).
+//! The messages that record the types of a typed service (09 §19.4 Y 7). Aeron's members and services
+//! ignore them (08 §1.1).
 
 use taranis_runtime::sbe;
 

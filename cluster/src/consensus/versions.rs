@@ -1,7 +1,7 @@
 //! The two versions that a log carries: Aeron's application version, and the version of the services'
 //! logic (09 §19.4 Y).
 //!
-//! The service version has no field of its own, because Aeron and earlier releases would skip one.
+//! The service version has no field of its own, because Aeron would skip one.
 //! From the second version on, it replaces the minor and patch numbers in the `appVersion` of a
 //! snapshot and of the event that activates it. The major number is changed too, so they refuse both.
 //! A log that may hold packs is marked in the same way, with one more bit. A member that cannot read packs

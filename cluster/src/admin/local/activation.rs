@@ -20,7 +20,7 @@ impl PendingActivation {
         let view = &leader.view;
         let refused = |why| Err(OperatorError::NotActivated { version, why });
         match view.value(SERVICE_VERSION) {
-            0 => return refused("the leader runs Java or an older release".to_owned()),
+            0 => return refused("the leader runs Java".to_owned()),
             active if active > version.into() => {
                 return refused(format!(
                     "version {active} is active, and versions only rise"

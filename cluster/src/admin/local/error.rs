@@ -245,8 +245,7 @@ impl From<StorageError> for OperatorError {
 
 /// The possible reasons why a member does not answer a remote tool.
 const SILENCE: &str = "\nexpected the ingress endpoint of a running member that can send UDP to \
-    this machine, and --key if it requires encryption; Java members and older releases do not \
-    answer";
+    this machine, and --key if it requires encryption; Java members do not answer";
 
 /// Returns a function that wraps an error in `OperatorError::File` for the given path. A refusal by
 /// the system gets its remedy.

@@ -13,7 +13,7 @@ use crate::consensus::output::{AWAITED_BYTES, Gap, MISSING_BYTES};
 
 /// Why a node that lacks the counters cannot scrub.
 pub(crate) const NO_CHECKSUMS: &str = "it has no running archive with checksums; \
-    integrity.checksums is off, or it runs Java or an older release";
+    integrity.checksums is off, or it runs Java";
 
 /// What an archive has found since it started. The lengths are in bytes.
 #[derive(Clone, Copy, Debug, Default)]

@@ -15,8 +15,8 @@ use crate::{consensus::codecs::roster::ChangeAnswer, module::MemberRole};
 
 /// The maximum length of a request, with which it fits a message between members.
 const LENGTH_MAX: usize = 8_000;
-const STATIC: &str = "this member lacks `membership.mode = \"roster\"`, or it runs Java or an \
-    older release. Every member needs this release and that setting";
+const STATIC: &str = "this member lacks `membership.mode = \"roster\"`, or it runs Java. \
+    Every member needs Taranis and that setting";
 
 impl MemberChanges {
     /// Sends the request through any `member` of a cluster, and waits up to `timeout` until the

@@ -15,7 +15,7 @@ use crate::{
 
 /// How long a member may take to answer, however long its scrub may take.
 const ANSWER: Duration = Duration::from_secs(30);
-const SILENT: &str = "no answer; it is down, or runs Java or an older release";
+const SILENT: &str = "no answer; it is down, or runs Java";
 
 /// Scrubs the archives of all members, or of one. Returns the results, and whether every scrub has
 /// ended and left no damage.

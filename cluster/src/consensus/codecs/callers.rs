@@ -1,5 +1,5 @@
-//! The messages, log entries and snapshot records of exactly-once requests (09 §19.4 O). Aeron and
-//! older releases ignore them (08 §1.1).
+//! The messages, log entries and snapshot records of exactly-once requests (09 §19.4 O). Aeron
+//! ignores them (08 §1.1).
 
 use taranis_runtime::sbe::{self, Field, Malformed, Nullable, Reader, TooSmall, Writer};
 

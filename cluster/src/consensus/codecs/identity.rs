@@ -1,5 +1,5 @@
 //! The message by which Taranis members agree on their cluster's identity, a 64-bit number that
-//! distinguishes it from other clusters. Java members and older releases ignore it (08 §1.1).
+//! distinguishes it from other clusters. Java members ignore it (08 §1.1).
 
 use taranis_runtime::sbe;
 

@@ -134,7 +134,7 @@ impl Binding {
     #[cold]
     fn apply_to(&self, callers: &mut Callers) {
         let mut holder = self.holder.clone();
-        // A leader of an older release omits the owner.
+        // An entry that an older release has appended omits the owner.
         let known = callers.of_id(self.caller).and_then(|(_, it)| it.data.owner);
         holder.owner = holder.owner.or(known);
         let entry = Entry {

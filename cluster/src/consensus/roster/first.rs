@@ -26,7 +26,7 @@ pub(crate) enum Unready {
          if its files are lost, start it on empty directories"
     )]
     Absent(i32),
-    #[error("member {0} runs Java or an older release, or lacks `membership.mode = \"roster\"`")]
+    #[error("member {0} runs Java, or lacks `membership.mode = \"roster\"`")]
     Static(i32),
     #[error("its members have not agreed on an identity")]
     NoIdentity,

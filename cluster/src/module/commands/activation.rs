@@ -192,9 +192,7 @@ fn ask(
     let obstacles = answers.into_iter().filter_map(|(id, answer)| match answer {
         Some(supported) if supported.contains(version) => None,
         Some(supported) => Some(format!("member {id} supports {supported}")),
-        None => Some(format!(
-            "member {id} is down, or runs Java or an older release"
-        )),
+        None => Some(format!("member {id} is down, or runs Java")),
     });
     let why = obstacles.collect::<Vec<_>>().join("; ");
     Some(if why.is_empty() { Ok(()) } else { Err(why) })

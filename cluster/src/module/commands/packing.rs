@@ -1,6 +1,6 @@
 //! Marks the log as one that may hold packs (09 §19.4 O 10).
 //!
-//! Earlier releases cannot read a log from its mark on. The leader therefore waits for a client that can use packs,
+//! Aeron cannot read a log from its mark on. The leader therefore waits for a client that can use packs,
 //! and for all members of its roster to support them.
 
 use super::{activation::ActivationNeeds, versions_round::Round};

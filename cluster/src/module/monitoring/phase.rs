@@ -1,7 +1,7 @@
 //! The one definition of whether a member has caught up (09 §19.4 L 8).
 //!
 //! The status, the probes, the metrics, `install` and the member itself all call [`Phase::of`], with
-//! the values of the member's counters. A counter that a Java member or an earlier release lacks is 0.
+//! the values of the member's counters. A counter that a Java member lacks is 0.
 
 use super::problem::Problem;
 use crate::{consensus::protocol::Code, module::monitoring::counters::ModuleState};

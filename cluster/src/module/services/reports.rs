@@ -18,7 +18,7 @@ const QUEUED_MAX: usize = 1_024;
 pub(crate) struct ServiceReports {
     digests: VecDeque<ServiceDigest>,
     checkpoints: VecDeque<Checkpoint>,
-    /// By service id. It is `None` for a container of Aeron or of an earlier release.
+    /// By service id. It is `None` for a container of Aeron.
     versions: Vec<Option<Supported>>,
     /// By service id.
     output_ends: Vec<Option<OutputEnd>>,

@@ -5,7 +5,7 @@
 //! id, because services in other processes, including Aeron's, expect the configured ones.
 //!
 //! A node locks one byte of the driver's `CnC` file for each resource, which also decides between
-//! nodes that start at the same time. Aeron and older releases take no locks, so a node on another
+//! nodes that start at the same time. Aeron takes no locks, so a node on another
 //! process's driver also looks for them in the driver's counters.
 
 use std::collections::BTreeMap;

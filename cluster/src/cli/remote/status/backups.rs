@@ -21,7 +21,7 @@ pub(super) struct Backups(Vec<Backup>);
 struct Backup {
     host: String,
     lag: Option<i64>,
-    /// Whether it reports its progress. Java's backups and earlier releases do not, and seldom ask.
+    /// Whether it reports its progress. Java's backups do not, and seldom ask.
     reports: bool,
     age_ms: i64,
     free_bytes: Option<i64>,

@@ -473,7 +473,7 @@ fn silence(id: i32, reports: &[Report<'_>]) -> String {
         Some(phase) => format!("but in contact, and {}", phase.name()),
         // Neither Java nor a release without the status can have a roster.
         None if reports.iter().any(|it| it.roster_version > 0) => "but in contact".to_owned(),
-        None => "but in contact (Java or an older release?)".to_owned(),
+        None => "but in contact (Java?)".to_owned(),
     }
 }
 

@@ -99,7 +99,7 @@ fn a_member_that_only_the_leader_hears_differs_from_one_that_nobody_hears() {
         "id  endpoint  role      term  commit  lag      contact    snapshot  version  health\n\
          0   h:1       LEADER    3     4,000   0        -          -         1.2.3    ok\n\
          1   h:1       FOLLOWER  3     -       0        80 ms ago  -         -        \
-         no answer: but in contact (Java or an older release?)\n\
+         no answer: but in contact (Java?)\n\
          2   h:1       -         -     -       3.00 kB  7 s ago    -         -        \
          unreachable\n\n\
          no voter has reported whether commits are synced to disk\n"
