@@ -87,16 +87,26 @@ fn refuse_serde(attribute: &Attribute, place: Place, name: &str) -> Result<()> {
     let Meta::List(list) = &attribute.meta else {
         return Ok(());
     };
-    for token in list.tokens.clone() {
+    let tokens = Vec::from_iter(list.tokens.clone());
+    for (at, token) in tokens.iter().enumerate() {
         let TokenTree::Ident(key) = token else {
             continue;
         };
+        let value = tokens
+            .get(at + 2)
+            .map(ToString::to_string)
+            .unwrap_or_default();
         let remedy = match (&*key.to_string(), place) {
             ("from" | "try_from" | "into", _) => {
-                "#[data(via = Type)] to store it as that type, #[data(rebuild = function)] to complete it after decoding,"
+                "#[data(via = Type)] and conversions in both directions to store it as that type, \
+                 #[data(rebuild = function)] to complete it after decoding,"
+            }
+            ("with", _) if value == "\"rust_decimal::serde::str\"" => {
+                "no attribute, because `Data` stores a `Decimal` as that string,"
             }
             ("with" | "serialize_with" | "deserialize_with", _) => {
-                "#[data(via = Type)] on the field to store it as that type,"
+                "#[data(via = Type)] on the field to store it as that type, which must be a wrapper of your own \
+                 unless the two types convert into each other,"
             }
             ("skip" | "skip_serializing" | "skip_deserializing", Place::Field) => {
                 "#[data(skip)] to leave it out,"

@@ -11,7 +11,7 @@ use std::{
 use taranis_runtime::testing::FreshDir;
 
 /// Each item, the part of its source that the error must point to, and two texts that it must have.
-const CASES: [(&str, &str, [&str; 2]); 14] = [
+const CASES: [(&str, &str, [&str; 2]); 15] = [
     (
         "struct Slab; #[derive(Data)] struct Book { orders: Vec<Slab> }",
         "Vec<Slab>",
@@ -38,7 +38,15 @@ const CASES: [(&str, &str, [&str; 2]); 14] = [
     (
         "#[derive(Data)] struct Prices { #[serde(with = \"as_texts\")] all: Vec<u32> }",
         "with =",
-        ["`Prices.all` has #[serde(with)]", "#[data(via = Type)]"],
+        [
+            "`Prices.all` has #[serde(with)]",
+            "#[data(via = Type)] on the field to store it as that type, which must be a wrapper",
+        ],
+    ),
+    (
+        "struct Decimal; #[derive(Data)] struct Money(#[serde(with = \"rust_decimal::serde::str\")] Decimal);",
+        "with =",
+        ["`Money.0` has #[serde(with)]", "use no attribute"],
     ),
     (
         "#[derive(Data)] struct Index(u8, #[serde(skip)] u32);",
@@ -56,7 +64,10 @@ const CASES: [(&str, &str, [&str; 2]); 14] = [
     (
         "#[derive(Data)] #[serde(from = \"u8\")] struct Even(u8);",
         "from =",
-        ["`Even` has #[serde(from)]", "#[data(rebuild = function)]"],
+        [
+            "`Even` has #[serde(from)]",
+            "conversions in both directions to store it as that type, #[data(rebuild = function)]",
+        ],
     ),
     (
         "#[derive(Data)] enum Reply { #[data(skip)] Internal }",
