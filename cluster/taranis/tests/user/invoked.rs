@@ -359,7 +359,12 @@ fn a_member_whose_state_differs_does_not_serve() {
     };
     it.nodes.push(start_other());
     if it.settle().0 == 2 {
-        it.transfer(&places[2], 0);
+        // No request is sent yet, because the member would differ while the loop still expects it to run.
+        it.command(&places[2], false, |member| {
+            member
+                .transfer(Some(0), &Control::default(), TIMEOUT)
+                .unwrap();
+        });
     }
 
     // A member that is outvoted exits, at any time after the first request.
