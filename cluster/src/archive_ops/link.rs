@@ -169,7 +169,10 @@ impl ArchiveLink {
                     let answer = Answer::RecordingInfo(described);
                     self.answers.push_back((descriptor.correlation_id, answer));
                 }
-                Incoming::Signal(signal) => self.signals.push(signal),
+                Incoming::Signal(signal) => {
+                    self.orders.on_signal(&signal);
+                    self.signals.push(signal);
+                }
                 Incoming::Challenged => {}
             }
         });
@@ -193,8 +196,20 @@ impl ArchiveLink {
     pub(crate) fn take_signals_of(&mut self, replication_id: i64, member_id: i32) -> Vec<Signal> {
         let is_its = |signal: &mut Signal| signal.correlation_id == replication_id;
         let its = self.signals.extract_if(.., is_its);
-        its.inspect(|signal| self.routes.on_signal(member_id, signal))
-            .collect()
+        its.inspect(|signal| {
+            self.routes.on_signal(member_id, signal);
+            self.orders.on_signal_taken(signal);
+        })
+        .collect()
+    }
+
+    /// Returns whether an abandoned replication has left a recording that nobody knows.
+    pub(crate) const fn has_strays(&self) -> bool {
+        !self.orders.strays.is_empty()
+    }
+
+    pub(super) fn take_stray(&mut self) -> Option<i64> {
+        self.orders.strays.pop()
     }
 
     /// Drops the remaining signals, which are for recordings that nothing is waiting for.
@@ -288,7 +303,7 @@ impl ArchiveLink {
             // Stop abandoned operations first, because they can conflict with the new one.
             self.sent += self.orders.work(&mut self.session)?;
             let sent = self.send(&mut Request::Unsent, send)?;
-            order.sent = sent.map(|correlation_id| self.orders.add(order.kind, correlation_id));
+            order.sent = sent.map(|correlation_id| self.orders.add(order, correlation_id));
             return Ok(None);
         }
         self.check(order)?;
@@ -312,7 +327,7 @@ impl ArchiveLink {
         let begin = || Box::new((subscription_id, ResponseRoute::to(subscription_id)));
         let route = &mut self.replay_route.get_or_insert_with(begin).1;
         let sent = route.poll(&mut self.session, replay, None)?;
-        order.sent = sent.map(|correlation_id| self.orders.add(order.kind, correlation_id));
+        order.sent = sent.map(|correlation_id| self.orders.add(order, correlation_id));
         Ok(None)
     }
 

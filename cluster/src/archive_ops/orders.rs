@@ -4,11 +4,12 @@
 //! An archive may respond late, and may report an error for a request that it has already accepted.
 //! The requester may have abandoned the operation by then, while the archive still starts it and
 //! writes data of a term that has ended. Every such request therefore stays on a list until the
-//! archive has confirmed that the operation is over.
+//! archive has confirmed that the operation is over. If it has created a recording by then, of which the
+//! requester has not learned, that recording is a *stray*, and is deleted.
 
 use std::sync::{Arc, Weak};
 
-use taranis_archive::client::{ArchiveError, Response, Session, unless_busy};
+use taranis_archive::client::{ArchiveError, Response, Session, Signal, unless_busy};
 
 /// The kind of operation that an archive can start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,11 +27,16 @@ pub(crate) struct Order {
     /// The request's correlation id, once it has been sent. `Orders` uses a weak reference to it to
     /// detect that the handle was dropped.
     pub(crate) sent: Option<Arc<i64>>,
+    /// Whether this is a replication into a new recording.
+    pub(super) creates: bool,
 }
 
 /// All requested archive operations that have not ended or still have a handle.
 #[derive(Debug, Default)]
-pub(crate) struct Orders(Vec<Entry>);
+pub(crate) struct Orders {
+    entries: Vec<Entry>,
+    pub(super) strays: Vec<i64>,
+}
 
 #[derive(Debug)]
 struct Entry {
@@ -40,6 +46,16 @@ struct Entry {
     stage: Stage,
     /// The archive's error, kept for the holder of the handle.
     refusal: Option<ArchiveError>,
+    created: Created,
+}
+
+/// The recording that an operation creates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Created {
+    /// It creates none, or the holder of the handle knows it.
+    None,
+    Awaited,
+    Unclaimed(i64),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,27 +75,36 @@ enum Stage {
 impl Order {
     /// Creates a handle whose request has not been sent yet.
     pub(crate) const fn new(kind: Kind) -> Self {
-        Self { kind, sent: None }
+        Self {
+            kind,
+            sent: None,
+            creates: false,
+        }
     }
 }
 
 impl Orders {
     /// Starts tracking a request that has been sent.
-    pub(crate) fn add(&mut self, kind: Kind, correlation_id: i64) -> Arc<i64> {
+    pub(crate) fn add(&mut self, order: &Order, correlation_id: i64) -> Arc<i64> {
         let held = Arc::new(correlation_id);
-        self.0.push(Entry {
-            kind,
+        self.entries.push(Entry {
+            kind: order.kind,
             correlation_id,
             holder: Arc::downgrade(&held),
             stage: Stage::Requested,
             refusal: None,
+            created: if order.creates {
+                Created::Awaited
+            } else {
+                Created::None
+            },
         });
         held
     }
 
     /// Consumes an archive response if it concerns a tracked operation, and returns it otherwise.
     pub(crate) fn take(&mut self, response: Response) -> Option<Response> {
-        let mut entries = self.0.iter_mut();
+        let mut entries = self.entries.iter_mut();
         match entries.find(|entry| entry.is_meant(response.correlation_id)) {
             Some(entry) => {
                 entry.on_response(response);
@@ -93,26 +118,56 @@ impl Orders {
     /// Returns the number of requests sent.
     pub(crate) fn work(&mut self, session: &mut Session) -> Result<usize, ArchiveError> {
         let mut sent = 0;
-        for entry in &mut self.0 {
+        for entry in &mut self.entries {
             if entry.is_abandoned() {
                 let before = entry.stage;
                 entry.stop(session)?;
                 sent += usize::from(entry.stage != before);
             }
         }
-        self.0
-            .retain(|entry| entry.stage != Stage::Over || !entry.is_abandoned());
+        self.forget_ended();
         Ok(sent)
+    }
+
+    fn forget_ended(&mut self) {
+        let has_ended = |entry: &mut Entry| entry.stage == Stage::Over && entry.is_abandoned();
+        for entry in self.entries.extract_if(.., has_ended) {
+            if let Created::Unclaimed(recording_id) = entry.created {
+                self.strays.push(recording_id);
+            }
+        }
+    }
+
+    /// Notes the recording that a signal names, if its replication has created it.
+    pub(super) fn on_signal(&mut self, signal: &Signal) {
+        if let Some(entry) = self
+            .naming(signal)
+            .filter(|it| it.created == Created::Awaited)
+        {
+            entry.created = Created::Unclaimed(signal.recording_id);
+        }
+    }
+
+    /// Notes that the holder of a handle has got a signal, and answers for its recording from now on.
+    pub(super) fn on_signal_taken(&mut self, signal: &Signal) {
+        if let Some(entry) = self.naming(signal) {
+            entry.created = Created::None;
+        }
+    }
+
+    fn naming(&mut self, signal: &Signal) -> Option<&mut Entry> {
+        let mut entries = self.entries.iter_mut();
+        entries.find(|it| signal.recording_id >= 0 && it.is_meant(signal.correlation_id))
     }
 
     /// Whether `work` has an operation to stop or to forget.
     pub(super) fn has_abandoned(&self) -> bool {
-        self.0.iter().any(Entry::is_abandoned)
+        self.entries.iter().any(Entry::is_abandoned)
     }
 
     /// Whether the archive has started an operation and has reported no failure of it.
     pub(crate) fn is_running(&self, correlation_id: i64) -> bool {
-        self.0.iter().any(|entry| {
+        self.entries.iter().any(|entry| {
             entry.correlation_id == correlation_id
                 && matches!(entry.stage, Stage::Granted(_))
                 && entry.refusal.is_none()
@@ -122,7 +177,7 @@ impl Orders {
     /// Stops all operations, with or without a handle. These are the last requests to the archive,
     /// and their responses are not awaited.
     pub(crate) fn stop_all(&mut self, session: &mut Session) {
-        for entry in &mut self.0 {
+        for entry in &mut self.entries {
             // If the session is gone, the archive has already stopped the operations itself.
             let _ = entry.stop(session);
         }
@@ -130,7 +185,7 @@ impl Orders {
 
     /// Returns the archive's id for an operation that it has started.
     pub(crate) fn id_of(&self, correlation_id: i64) -> Option<i64> {
-        let mut entries = self.0.iter();
+        let mut entries = self.entries.iter();
         let entry = entries.find(|entry| entry.correlation_id == correlation_id)?;
         match entry.stage {
             Stage::Granted(id) => Some(id),
@@ -140,7 +195,7 @@ impl Orders {
 
     /// Takes the error with which the archive rejected or aborted an operation.
     pub(crate) fn take_refusal(&mut self, correlation_id: i64) -> Option<ArchiveError> {
-        let mut entries = self.0.iter_mut();
+        let mut entries = self.entries.iter_mut();
         let entry = entries.find(|entry| entry.correlation_id == correlation_id)?;
         entry.refusal.take()
     }
@@ -148,7 +203,7 @@ impl Orders {
     /// Whether any operation may still write to a recording.
     pub(crate) fn may_write(&self) -> bool {
         let writes = |kind| matches!(kind, Kind::Recording | Kind::Replication);
-        self.0
+        self.entries
             .iter()
             .any(|entry| writes(entry.kind) && entry.stage != Stage::Over)
     }

@@ -113,6 +113,7 @@ impl Origin {
             live_destination: "",
             replication_channel: response_channel.unwrap_or(&self.replication_channel),
         };
+        order.creates = own.is_none();
         archive.start(order, |session| {
             let options = ReplicationOptions {
                 encoded_credentials: &self.login.encoded_credentials(),

@@ -7,6 +7,7 @@
 //! | being made | [`Store::lease`] | its [`Lease`] is dropped, or after a restart |
 //! | about to be replaced | [`Store::retire`], [`Store::publish`], [`Store::replace_all`] | the recording log has forgotten it |
 //! | the first of the log | [`Store::announce_log`] | a restart finds it unnamed |
+//! | left by an abandoned replication | [`Store::poll`] | that has ended |
 //! | left by an interrupted snapshot | [`Store::search`] | no snapshot is in progress |
 //!
 //! The list is stored in `garbage.dat`. A recording is deleted only if this node has listed it, the
@@ -322,6 +323,9 @@ impl Store {
         now_ns: i64,
     ) -> Result<(), ArchiveOpError> {
         self.advance(archive, now_ns)?;
+        while let Some(recording_id) = archive.take_stray() {
+            drop(self.lease(recording_id));
+        }
         if self.first_log == FirstLog::Announced && log.recording_id().is_some() {
             (self.first_log, self.has_changed) = (FirstLog::Unknown, true);
         }

@@ -52,7 +52,8 @@ impl Component for Collector {
     #[inline]
     fn due(&self, needs: &CollectorNeeds<'_>) -> Due {
         let store = &*needs.store;
-        let has_work = store.is_busy() || store.has_due(self.polled_ns);
+        let has_work =
+            store.is_busy() || store.has_due(self.polled_ns) || needs.archive.has_strays();
         if has_work || needs.is_taking() || self.services.has_work(needs) {
             Due::Busy
         } else if store.is_empty() {
