@@ -23,8 +23,8 @@ use crate::{
 const PIECES_MAX: usize = 1_000;
 /// How long the log is paused for services to reach the snapshot's position.
 const LATE_NS: i64 = 500_000_000;
-/// How long a replay is paused for services to reach the snapshot's position. After that, the
-/// snapshot is abandoned.
+/// How long a replay is paused for services that approach the snapshot's position, or write their state
+/// there. After that, the snapshot is abandoned.
 const REPLAY_NS: i64 = 10_000_000_000;
 
 /// A snapshot that is being taken.
@@ -32,6 +32,8 @@ const REPLAY_NS: i64 = 10_000_000_000;
 pub(crate) struct PendingSnapshot {
     at: At,
     began_ns: i64,
+    /// The slowest service's position, if it reads the log, and when that has last changed.
+    approach: (Option<i64>, i64),
     step: Step,
     /// Whether all services have reached the snapshot, and one of them writes it in the background.
     is_background: bool,
@@ -68,6 +70,7 @@ impl PendingSnapshot {
         Self {
             at,
             began_ns: now_ns,
+            approach: (None, now_ns),
             step: Step::Reach,
             is_background: false,
             has_met_election: is_in_election,
@@ -191,10 +194,24 @@ impl PendingSnapshot {
     }
 
     /// Whether the wait for services has timed out.
-    fn is_over(&self, needs: &SnapshotsNeeds<'_>, is_replay: bool) -> bool {
+    fn is_over(&mut self, needs: &SnapshotsNeeds<'_>, is_replay: bool) -> bool {
         let waited_ns = self.waited_ns(needs);
         let is_standing = is_replay && matches!(self.step, Step::Reach);
-        waited_ns > needs.context.snapshot_timeout.0 || is_standing && waited_ns > REPLAY_NS
+        waited_ns > needs.context.snapshot_timeout.0
+            || is_standing && (waited_ns > REPLAY_NS || self.has_stuck_service(needs))
+    }
+
+    /// Whether a service that can catch up by itself stands still before the snapshot's position. It may be
+    /// waiting for the next log, because this replay has ended before it could join.
+    fn has_stuck_service(&mut self, needs: &SnapshotsNeeds<'_>) -> bool {
+        let (log_position, now_ns) = (self.at.log_position, needs.now.mono_ns);
+        let position = needs.services.least_position(log_position);
+        if position != self.approach.0 {
+            self.approach = (position, now_ns);
+        }
+        needs.services.read_from_archive()
+            && position != Some(log_position)
+            && now_ns.saturating_sub(self.approach.1) > LATE_NS
     }
 
     /// Captures the module's state so that the log can continue without a late service. Returns

@@ -88,6 +88,12 @@ impl OutputStream {
         self.sync_goal.map(|goal| self.synced >= goal)
     }
 
+    /// Returns whether a snapshot or the log waits for a recording that begins at the tail.
+    fn awaits_recording(&self) -> bool {
+        let unrecorded = self.end().position - self.tail.start().0.position;
+        self.is_synced() == Some(false) || unrecorded > UNRECORDED_MAX
+    }
+
     pub(super) fn load(&mut self, record: &OutputState<'_>) {
         let (position, hash) = (record.position, record.hash);
         self.tail = Tail::at(Cursor { position, hash });

@@ -2,7 +2,7 @@
 //!
 //! The live recording continues where the tail begins. What the archive has beyond that is cut off,
 //! because it may stem from a part of the log that was lost, and the service publishes the rest again.
-//! If no recording can be read up to there, a new one begins, and the [`Backfill`] joins them later.
+//! If no recording can be read up to there in time, a new one begins, and the [`Backfill`] joins them later.
 
 use std::{mem, task::Poll};
 
@@ -35,6 +35,9 @@ const PAUSE_NS: i64 = 1_000_000_000;
 /// The pause after a request to stop a recording or its replays, which takes a moment.
 const STOP_PAUSE_NS: i64 = 10_000_000;
 const RETENTION_INTERVAL_NS: i64 = 1_000_000_000;
+/// How long a snapshot or the log waits while an old recording is read. A longer read waits for a repair, which
+/// may never come.
+const VERIFY_NS: i64 = 100_000_000;
 /// The number of the tail's blocks that one duty cycle offers at most.
 const BLOCKS_MAX: usize = 8;
 
@@ -58,8 +61,8 @@ enum Stage {
     Connecting(Box<Connect>),
     Listing(Listing),
     Changing(Changes),
-    /// A recording is read up to the tail, to compare the hashes.
-    Verifying(BaseSearch),
+    /// A recording is read up to the tail since this time, to compare the hashes.
+    Verifying(BaseSearch, i64),
     Opening(Opening),
     Recording(Box<Active>),
 }
@@ -236,7 +239,7 @@ impl Recorder {
             }
             Stage::Listing(listing) => listing.poll(local.link, local.alias)?.map(|found| {
                 self.found = found;
-                prepare(&self.found, start)
+                prepare(&self.found, start, now_ns)
             }),
             Stage::Changing(changes) => match changes.poll(local) {
                 Ok(false) => None,
@@ -246,7 +249,12 @@ impl Recorder {
                 }
                 Err(failure) => return Err(failure),
             },
-            Stage::Verifying(search) => search.poll(local).map(|base| match base {
+            Stage::Verifying(_, since_ns)
+                if now_ns > *since_ns + VERIFY_NS && parts.stream.awaits_recording() =>
+            {
+                Some(begin())
+            }
+            Stage::Verifying(search, _) => search.poll(local).map(|base| match base {
                 Some(it) if it.cursor == start => {
                     Stage::Opening(Opening::new(Some(&it.extent), start.position, now_ns))
                 }
@@ -275,7 +283,7 @@ impl Recorder {
 }
 
 /// Returns the next stage for an archive with these recordings, and a tail that begins at `start`.
-fn prepare(found: &[Extent], start: Cursor) -> Stage {
+fn prepare(found: &[Extent], start: Cursor, now_ns: i64) -> Stage {
     // A killed process leaves its recordings active.
     if let Some(it) = found.iter().find(|it| it.is_active()) {
         return Stage::Changing(Changes::of([Change::Stop(it.id)]));
@@ -285,7 +293,7 @@ fn prepare(found: &[Extent], start: Cursor) -> Stage {
         return Stage::Changing(Changes::of([Change::StopReplays(id), delete]));
     }
     let reaching = found.iter().filter(|it| it.end >= start.position);
-    Stage::Verifying(BaseSearch::new(reaching.copied(), start.position))
+    Stage::Verifying(BaseSearch::new(reaching.copied(), start.position), now_ns)
 }
 
 impl Drop for Recorder {
