@@ -242,11 +242,11 @@ impl Walk {
             return;
         }
         let role = member.is_settled();
-        let is_settled = role.is_some() && !process.common.is_impaired();
+        let footing = process.common.footing(role.is_some());
         let next = match self.rule {
             Rule::Agreed | Rule::NothingDropped | Rule::ArchivesServeAll => {
                 node.agreement
-                    .next(node.claim, is_settled, now_ns, || world.rng.next())
+                    .next(node.claim, footing, now_ns, || world.rng.next())
             }
             Rule::LeaderDraws => (node.claim == Claim::None && matches!(role, Some((_, true))))
                 .then(|| Claim::Confirmed(Identity::drawn(world.rng.next()))),

@@ -13,6 +13,7 @@ impl Packet {
             Message::CommitPosition(message) => Self::CommitPosition(*message),
             Message::CatchupPosition(message) => Self::CatchupPosition(*message),
             Message::StopCatchup(message) => Self::StopCatchup(*message),
+            Message::Waiver(message) => Self::Waiver(*message.message()),
         }
     }
 
@@ -27,6 +28,7 @@ impl Packet {
             Self::CommitPosition(_) => "CommitPosition",
             Self::CatchupPosition(_) => "CatchupPosition",
             Self::StopCatchup(_) => "StopCatchup",
+            Self::Waiver(_) => "Waiver",
         }
     }
 }

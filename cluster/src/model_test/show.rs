@@ -31,6 +31,7 @@ pub(crate) fn effect(effect: &Effect) -> Option<String> {
             let packet = match then {
                 UnsentMessage::RequestVote(request) => packet(&Packet::RequestVote(*request)),
                 UnsentMessage::Vote(vote) => packet(&Packet::Vote(*vote)),
+                UnsentMessage::Waiver(waiver) => packet(&Packet::Waiver(*waiver)),
             };
             format!(
                 "persist candidate term {candidate_term}, then send {} {packet}",
@@ -160,6 +161,7 @@ fn packet(packet: &Packet) -> String {
         Packet::CommitPosition(m) => format!("({}, {})", m.leadership_term_id, m.log_position),
         Packet::CatchupPosition(m) => format!("({}, {})", m.leadership_term_id, m.log_position),
         Packet::StopCatchup(m) => format!("{} in {}", m.follower_member_id, m.leadership_term_id),
+        Packet::Waiver(m) => format!("{:?} of {} in {}", m.step, m.promise, m.leadership_term_id),
     };
     format!("{name} {body}")
 }

@@ -463,6 +463,7 @@ pub(crate) fn disk_of(words: &mut Words<'_>) -> Parsed<Disk> {
         impaired: words.flag("impaired"),
         strict_from,
         commit: words.value_or("commit", 0)?,
+        service_version: 0,
         truncation,
     });
     Ok(disk)

@@ -53,6 +53,7 @@ pub mod session;
 pub mod snapshot;
 mod streams;
 pub mod transfer;
+pub(crate) mod waiver;
 
 pub use log::LogEvent;
 pub use log::NewLeadershipTermEvent;

@@ -33,6 +33,7 @@ use super::{
     resumption::{AnswersPending, ResumeToken},
     roster::{ChangeAnswer, ChangeRequest, Hello, RosterMessage},
     transfer::{GetReady, HandingOver, Invitation},
+    waiver::Waiver,
 };
 use crate::consensus::{
     checkpoint::{CheckpointAnswer, CheckpointQuery},
@@ -98,6 +99,7 @@ sbe::dispatch! {
         Probe,
         CopyFailure,
         MemberState,
+        Waiver,
     }
 }
 

@@ -9,25 +9,40 @@
 //! terms, so an election cannot interrupt it. A member is *settled* while it is a leader or a
 //! follower and is not recovering from a possible loss of votes or log data.
 //!
-//! 1. The member with the lowest id generates a random proposal once it is settled and every other
-//!    member has since reported that it has no identity.
-//! 2. A member with no identity accepts any proposal, unless it learns of a confirmed identity. It
-//!    never replaces its proposal with another proposal.
+//! 1. The member with the lowest id generates a random proposal once it is settled or new, and every
+//!    other member has since reported that it has no identity.
+//! 2. A member with no identity accepts any proposal, unless it learns of a confirmed identity or lacks
+//!    data. It never replaces its proposal with another proposal.
 //! 3. A member confirms its proposal when all the others hold it too, or when one has confirmed it.
 //! 4. A member adopts an identity that a majority, or every other member, has confirmed. A settled
 //!    member with no identity also adopts a confirmed identity if it knows of only one.
-//! 5. A confirmed identity never changes, and only a confirmed identity excludes other members.
-//! 6. A member that has no confirmed identity and learns of two ignores both groups until rule 3 or
-//!    rule 4 applies.
+//! 5. A confirmed identity never changes. A member that has a proposal or an identity ignores those
+//!    that have confirmed another.
+//! 6. A member that has neither and learns of two identities ignores both groups until rule 4 applies.
 //!
 //! **A cluster never confirms two identities.** An identity is first confirmed by rule 3, so every
 //! member has had it on disk. A second one would also have to be on every disk as a proposal, and a
 //! disk holds only one proposal. Every member would have to lose its files in between.
 //!
-//! Java members and older releases do not take part, so a cluster gets its identity only when the
+//! A new cluster elects its first leader only when every member has stored a proposal, so rule 5 protects
+//! all that it commits.
+//!
+//! Java members do not take part, so a cluster gets its identity only when the
 //! last of them is replaced. Their messages carry no identity and are always accepted.
 
 use super::{Claim, Identity};
+
+/// How far a member has come in its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Footing {
+    /// Its files are missing. They may have an identity, and may come back.
+    LacksData,
+    /// It has never had a term.
+    New,
+    /// It is in an election, or recovers.
+    Unsettled,
+    Settled,
+}
 
 /// The claims received from other members, and the rules that act on them. A claim is a member's
 /// on-disk state: no identity, a proposed one or a confirmed one. This type does no I/O and reads
@@ -76,13 +91,23 @@ impl Agreement {
             .is_some()
     }
 
-    /// Returns a confirmed identity that differs from `theirs`: this member's own, or, if it has
-    /// none, one that another member has reported. A message carrying `theirs` must then be ignored
+    /// Returns an identity that differs from `theirs`: this member's own or its proposal, or, if it has
+    /// neither, one that another member has confirmed. A message carrying `theirs` must then be ignored
     /// (rules 5, 6).
     pub(crate) fn conflict(&self, own: Claim, theirs: Identity) -> Option<Identity> {
         match own {
-            Claim::Confirmed(ours) => (ours != theirs).then_some(ours),
-            Claim::None | Claim::Proposed(_) => self.confirmed().find(|other| *other != theirs),
+            Claim::Confirmed(ours) | Claim::Proposed(ours) => (ours != theirs).then_some(ours),
+            Claim::None => self.confirmed().find(|other| *other != theirs),
+        }
+    }
+
+    /// Returns whether every member is known to have stored a proposal or an identity.
+    pub(crate) fn protects_all(&self, own: Claim) -> bool {
+        let stored = self.claims().filter(|it| *it != Claim::None);
+        match own {
+            Claim::None => false,
+            Claim::Proposed(_) => stored.count() == self.others.len(),
+            Claim::Confirmed(_) => true,
         }
     }
 
@@ -91,16 +116,18 @@ impl Agreement {
     pub(crate) fn next(
         &mut self,
         own: Claim,
-        is_settled: bool,
+        footing: Footing,
         now_ns: i64,
         random: impl FnOnce() -> u64,
     ) -> Option<Claim> {
+        let is_settled = footing == Footing::Settled;
+        let may_found = is_settled || footing == Footing::New;
         for other in &mut self.others {
-            // Until this member is settled, forget reports of having no identity. If it is the
+            // Until this member may propose, forget reports of having no identity. If it is the
             // proposer (rule 1) and has lost its disk, its earlier proposal may still have been in
             // flight to the member that reported.
             other.last_claim.take_if(|(claim, heard_ns)| {
-                let is_early = *claim == Claim::None && !is_settled;
+                let is_early = *claim == Claim::None && !may_found;
                 is_early || now_ns.saturating_sub(*heard_ns) > self.timeout_ns
             });
         }
@@ -117,8 +144,9 @@ impl Agreement {
                     let identity = is_ours.then_some(heard).or_else(|| self.of_majority());
                     identity.map(Claim::Confirmed)
                 }
+                None if footing == Footing::LacksData => None,
                 None => {
-                    let founds = is_settled && self.founder() == self.own_id && self.all_claim(own);
+                    let founds = may_found && self.founder() == self.own_id && self.all_claim(own);
                     let accepted = self.claims().find_map(Claim::proposed);
                     let proposal = accepted.or_else(|| founds.then(|| Identity::drawn(random())));
                     proposal.map(Claim::Proposed)
@@ -155,7 +183,7 @@ impl Agreement {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{Footing::*, *};
 
     const TIMEOUT_NS: i64 = 100;
 
@@ -174,48 +202,65 @@ mod tests {
         agreement
     }
 
-    fn next(own: Claim, is_settled: bool, claims: &[Option<Claim>]) -> Option<Claim> {
-        having_heard(claims).next(own, is_settled, 0, || 7)
+    fn next(own: Claim, footing: Footing, claims: &[Option<Claim>]) -> Option<Claim> {
+        having_heard(claims).next(own, footing, 0, || 7)
     }
 
     #[test]
-    fn only_the_settled_founder_generates_an_identity_and_only_if_no_other_member_has_one() {
+    fn only_the_new_or_settled_founder_generates_an_identity_and_only_if_no_other_member_has_one() {
         let nothing = Some(Claim::None);
         let drawn = Some(Claim::Proposed(id(7)));
-        assert_eq!(next(Claim::None, true, &[nothing, nothing]), drawn);
-        assert_eq!(next(Claim::None, true, &[]), drawn);
-        assert_eq!(next(Claim::None, true, &[nothing, None]), None);
+        assert_eq!(next(Claim::None, Settled, &[nothing, nothing]), drawn);
+        assert_eq!(next(Claim::None, New, &[nothing, nothing]), drawn);
+        assert_eq!(next(Claim::None, LacksData, &[nothing, nothing]), None);
+        assert_eq!(next(Claim::None, Settled, &[]), drawn);
+        assert_eq!(next(Claim::None, Settled, &[nothing, None]), None);
         let held = Some(Claim::Proposed(id(1)));
-        assert_eq!(next(Claim::None, true, &[nothing, held]), held);
+        assert_eq!(next(Claim::None, Settled, &[nothing, held]), held);
+        assert_eq!(next(Claim::None, LacksData, &[nothing, held]), None);
 
         let mut early = having_heard(&[nothing, nothing]);
-        assert_eq!(early.next(Claim::None, false, 0, || 7), None);
-        assert_eq!(early.next(Claim::None, true, 1, || 7), None);
+        assert_eq!(early.next(Claim::None, Unsettled, 0, || 7), None);
+        assert_eq!(early.next(Claim::None, Settled, 1, || 7), None);
 
         let mut second = Agreement::new(1, &[0, 1], TIMEOUT_NS);
         second.hear(0, Claim::None, 0);
-        assert_eq!(second.next(Claim::None, true, 0, || 7), None);
+        assert_eq!(second.next(Claim::None, Settled, 0, || 7), None);
     }
 
     #[test]
     fn a_proposal_is_confirmed_by_all_members_and_never_exchanged_for_another() {
         let (own, other) = (Claim::Proposed(id(1)), Claim::Proposed(id(2)));
         let confirmed = Some(Claim::Confirmed(id(1)));
-        assert_eq!(next(own, false, &[Some(own), Some(own)]), confirmed);
-        assert_eq!(next(own, false, &[confirmed, None]), confirmed);
-        assert_eq!(next(own, true, &[Some(own), None]), None);
-        assert_eq!(next(own, true, &[Some(other), Some(other)]), None);
-        assert_eq!(next(other, true, &[confirmed, None]), None);
-        assert_eq!(next(other, true, &[confirmed, confirmed]), confirmed);
+        assert_eq!(next(own, Unsettled, &[Some(own), Some(own)]), confirmed);
+        assert_eq!(next(own, Unsettled, &[confirmed, None]), confirmed);
+        assert_eq!(next(own, Settled, &[Some(own), None]), None);
+        assert_eq!(next(own, Settled, &[Some(other), Some(other)]), None);
+        assert_eq!(next(other, Settled, &[confirmed, None]), None);
+        assert_eq!(next(other, Settled, &[confirmed, confirmed]), confirmed);
+    }
+
+    #[test]
+    fn a_proposal_protects_its_member_and_a_new_cluster_waits_until_all_have_one() {
+        let own = Claim::Proposed(id(1));
+        let some = having_heard(&[Some(own), Some(Claim::None)]);
+        assert_eq!(some.conflict(own, id(9)), Some(id(1)));
+        assert_eq!(some.conflict(own, id(1)), None);
+        assert!(!some.protects_all(own) && !having_heard(&[Some(own), None]).protects_all(own));
+        let all = having_heard(&[Some(own), Some(own)]);
+        assert!(all.protects_all(own) && !all.protects_all(Claim::None));
     }
 
     #[test]
     fn an_empty_member_does_not_take_the_identity_of_a_foreign_disk() {
         let [ours, foreign] = [1, 9].map(|value| Some(Claim::Confirmed(id(value))));
-        assert_eq!(next(Claim::None, false, &[foreign, None]), None);
-        assert_eq!(next(Claim::None, true, &[foreign, ours]), None);
-        assert_eq!(next(Claim::None, false, &[foreign, ours, ours, ours]), ours);
-        assert_eq!(next(Claim::None, true, &[None, ours]), ours);
+        assert_eq!(next(Claim::None, Unsettled, &[foreign, None]), None);
+        assert_eq!(next(Claim::None, Settled, &[foreign, ours]), None);
+        assert_eq!(
+            next(Claim::None, Unsettled, &[foreign, ours, ours, ours]),
+            ours
+        );
+        assert_eq!(next(Claim::None, Settled, &[None, ours]), ours);
     }
 
     #[test]
@@ -226,7 +271,7 @@ mod tests {
         assert_eq!(agreement.conflict(Claim::None, id(9)), Some(id(1)));
         assert_eq!(agreement.conflict(ours, id(1)), None);
         agreement.hear(1, ours, TIMEOUT_NS);
-        agreement.next(Claim::None, false, TIMEOUT_NS + 1, || 7);
+        agreement.next(Claim::None, Unsettled, TIMEOUT_NS + 1, || 7);
         assert_eq!(agreement.conflict(Claim::None, id(1)), None);
     }
 }

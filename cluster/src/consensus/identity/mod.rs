@@ -14,7 +14,7 @@ mod trailer;
 
 use std::{fmt, num::NonZeroU64};
 
-pub(crate) use agreement::Agreement;
+pub(crate) use agreement::{Agreement, Footing};
 pub(crate) use trailer::Trailer;
 
 /// The identity of a cluster. On the wire, zero stands for none.
@@ -59,7 +59,7 @@ pub(crate) enum Claim {
     /// The member knows no identity.
     #[default]
     None,
-    /// The member has accepted this proposal, which does not exclude any member yet.
+    /// The member has accepted this proposal, which the others may not have yet.
     Proposed(Identity),
     /// This is permanently the identity of the member's cluster.
     Confirmed(Identity),

@@ -80,7 +80,7 @@ impl Trailer {
         buffer
     }
 
-    /// Reads the trailer of a message. Java members and older releases send none.
+    /// Reads the trailer of a message. Java members send none.
     pub(crate) fn of(message: &[u8]) -> Option<Self> {
         let bytes: &[u8; LENGTH] = message.get(MessageHeader::LENGTH..)?.last_chunk()?;
         if !bytes.ends_with(&MAGIC) {

@@ -23,6 +23,7 @@ impl StepContext<'_> {
         let base = self.append().position();
         self.common.leadership_term_id = term;
         self.common.roles.end_change();
+        self.note_elected(term);
         let opening = self.issue(|ticket| Effect::OpenLog {
             ticket,
             position: base,

@@ -6,7 +6,7 @@ use super::{
     effect::To,
     message::{Message, Proven, RequestVote, UnsentMessage, Vote},
     reason::Reason,
-    state::{CandidateBallot, Closed, State},
+    state::{CandidateBallot, Closed, Following, State},
     transfer,
     turn::StepContext,
 };
@@ -27,13 +27,13 @@ pub(crate) fn request_vote(
     match code {
         Code::Init => {
             if keep {
-                turn.common.deferred_vote_request = Some(*request);
+                turn.common.deferred_vote_request = Some((*request, turn.now()));
             }
             return state;
         }
-        Code::Closed => return request_in_term(state, turn, request, keep),
+        Code::Closed => return request_in_term(state, turn, member, request, keep),
         Code::Canvass if !turn.common.writes.is_empty() => {
-            turn.common.deferred_vote_request = Some(*request);
+            turn.common.deferred_vote_request = Some((*request, turn.now()));
             return state;
         }
         Code::Canvass
@@ -63,7 +63,7 @@ pub(crate) fn request_vote(
     {
         // This node is impaired: it may have lost votes or log data. It therefore abstains. It does
         // not refuse, because under Aeron's rules a refusal is a veto.
-        turn.common.raise_promise(request.candidate_term_id);
+        turn.adopt_term(request.candidate_term_id);
         return state;
     }
     if !is_higher {
@@ -88,6 +88,7 @@ pub(crate) fn request_vote(
     }
     turn.common.raise_promise(request.candidate_term_id);
     turn.common.voted_term = Some(request.candidate_term_id);
+    turn.note_elected(request.candidate_term_id);
     persist_vote(turn, request, true);
     turn.enter(code, State::FollowerBallot, Reason::Voted)
 }
@@ -100,10 +101,12 @@ const fn may_vote(code: Code) -> bool {
 }
 
 /// Handles a vote request in `CLOSED`, when no election is running. A request for a greater term
-/// ends the current term (09 §5.4), and is answered on entering `CANVASS` (§19.4 P 6).
+/// ends the current term (09 §5.4), unless its leader can go on. It is answered on entering `CANVASS`
+/// (§19.4 P 6).
 fn request_in_term(
     state: State,
     turn: &mut StepContext<'_>,
+    member: usize,
     request: &RequestVote,
     keep: bool,
 ) -> State {
@@ -115,9 +118,37 @@ fn request_in_term(
         return state;
     }
     if keep {
-        turn.common.deferred_vote_request = Some(*request);
+        turn.common.deferred_vote_request = Some((*request, turn.now()));
+    }
+    let has_leader = match state.leading() {
+        Some(leading) => turn.has_quorum_without(leading, member),
+        None => state.following().is_some_and(|it| turn.still_leads(it)),
+    };
+    if has_leader && turn.majority_wins() {
+        return state;
     }
     turn.enter_init(Code::Closed, Reason::VoteRequest)
+}
+
+impl StepContext<'_> {
+    /// Returns whether a follower's leader has neither canvassed nor stood since it last claimed to lead.
+    pub(super) fn still_leads(&self, following: &Following) -> bool {
+        self.common.members[following.leader].leads == Some(following.term)
+    }
+
+    /// Takes the vote request that waits for an answer. Under the strict rules, one may have been put off for a
+    /// whole term, so it counts only while its ballot may last.
+    pub(super) fn take_vote_request(&mut self) -> Option<RequestVote> {
+        let is_awaited = self.has_vote_request();
+        let (request, _) = self.common.deferred_vote_request.take()?;
+        is_awaited.then_some(request)
+    }
+
+    pub(super) fn has_vote_request(&self) -> bool {
+        let since_ns = self.now() - self.facts.settings.election_timeout_ns;
+        (self.common.deferred_vote_request)
+            .is_some_and(|(_, at_ns)| at_ns > since_ns || !self.majority_wins())
+    }
 }
 
 fn persist_vote(turn: &mut StepContext<'_>, request: &RequestVote, granted: bool) {

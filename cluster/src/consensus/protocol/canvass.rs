@@ -22,7 +22,7 @@ pub(crate) fn tick(mut canvass: Canvass, turn: &mut StepContext<'_>) -> State {
     if let Some(called) = turn.take_transfer_vote() {
         return turn.enter_nominate(turn.now(), Some(called), Reason::Called);
     }
-    if let Some(request) = turn.common.deferred_vote_request.take()
+    if let Some(request) = turn.take_vote_request()
         && let Some(member) = turn.common.index_of(request.candidate_member_id)
     {
         return ballot::request_vote(State::Canvass(canvass), turn, member, &request);
@@ -48,14 +48,15 @@ fn send_positions(turn: &mut StepContext<'_>) {
     if !is_member || !turn.interval_passed(turn.facts.settings.election_status_interval_ns) {
         return;
     }
-    let message = turn.canvass_position();
+    let messages = [turn.waiver_request(), Some(turn.canvass_position())];
+    let messages = || messages.into_iter().flatten();
     if turn.common.impaired.is_none() {
-        turn.send(To::All, message);
+        messages().for_each(|message| turn.send(To::All, message));
         return;
     }
     for member in turn.common.others() {
         if turn.may_canvass(member) {
-            turn.send_to(member, message);
+            messages().for_each(|message| turn.send_to(member, message));
         }
     }
 }
@@ -167,7 +168,9 @@ impl Canvass {
         let still_leads = |(first_ns, last_ns): (i64, i64)| {
             is_over(first_ns) && !is_over(last_ns) && last_ns - first_ns >= timeout_ns / 2
         };
+        // A Taranis leader that hears this member waives its promise, or steps down.
         turn.rules().is_strict_or_mixed()
+            && !turn.majority_wins()
             && self.deposed_heard_ns.is_some_and(still_leads)
             && turn.common.leader_update_ns.is_none_or(is_over)
     }

@@ -11,10 +11,12 @@ use super::{
     state::{Init, Progress, Stage, State},
     transfer::TransferVote,
     voters::Roles,
+    waiver::Waived,
 };
 use crate::consensus::{
     diverged::Fitness,
     evidence::{FollowerProgress, Rank},
+    identity::Footing,
     proposed::TermProposed,
     recorded::Recorded,
     roster::{Incarnation, RosterVersion},
@@ -72,6 +74,8 @@ pub(crate) struct MemberRecord {
     /// The time since which the member has canvassed with a greater term than the one that this
     /// node leads (09 §19.4 P 4).
     pub(crate) fenced_since_ns: Option<i64>,
+    /// The term up to which the member has told this leader that it refuses all votes (09 §19.4 P 7).
+    pub(super) refuses_up_to: i64,
     /// The time until which the member counts as behind with its work (09 §19.4 L 2).
     pub(super) late_until_ns: Option<i64>,
     /// The time from which the member's reports count towards this node's candidacy (09 §19.4 M).
@@ -126,6 +130,7 @@ pub(crate) enum Startup {
 /// The data shared by all election states. The election writes it, and the rest of the crate reads
 /// it.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Common {
     pub(crate) own: usize,
     pub(crate) members: Vec<MemberRecord>,
@@ -151,6 +156,8 @@ pub(crate) struct Common {
     /// The highest term that this node has been a candidate in, granted a vote in, or followed. The
     /// node takes no part in lower terms (09 §19.4 P).
     pub(crate) promise: i64,
+    /// The lower term in which the node may take part nevertheless.
+    pub(super) waived: Option<Waived>,
     /// The highest term that this node has been a candidate in, or granted or refused a vote in.
     pub(crate) candidate_term: i64,
     /// The last term in which this node voted for another member.
@@ -177,8 +184,10 @@ pub(crate) struct Common {
     pub(crate) hole_reported: Option<i64>,
     /// The greatest implausibly high term that was reported to the operator.
     pub(crate) unreached_reported: Option<i64>,
-    /// A vote request that could not be answered yet (09 §19.4 P 6).
-    pub(crate) deferred_vote_request: Option<RequestVote>,
+    /// A vote request that could not be answered yet, and the time of its arrival (09 §19.4 P 6).
+    pub(crate) deferred_vote_request: Option<(RequestVote, i64)>,
+    /// Whether the members have yet to store an identity for their cluster (09 §19.4 I 11).
+    pub(crate) awaits_identity: bool,
     /// The unsolicited vote with which a leader has transferred leadership to this node. It is kept
     /// here until this node enters `NOMINATE`, and again once it is a candidate in the vote's term.
     pub(crate) called: Option<TransferVote>,
@@ -233,7 +242,7 @@ impl Common {
         entry.impaired = impaired.is_some();
         if entry.impaired {
             // If every member has lost the same data, other entries will take its positions.
-            entry.commit = entry.commit.min(recovered.append.position());
+            entry.forget_after(recovered.append.position());
         }
         entry.strict_from = match settings.rules {
             Rules::Aeron | Rules::Mixed => -1,
@@ -275,6 +284,7 @@ impl Common {
             floor_from,
             entry_stored_ns: now_ns,
             promise: candidate_term.max(last_term),
+            waived: None,
             candidate_term,
             voted_term: None,
             leadership_term_id: last_term.max(recovered.snapshot_term),
@@ -292,6 +302,7 @@ impl Common {
             hole_reported: None,
             unreached_reported: None,
             deferred_vote_request: None,
+            awaits_identity: false,
             called: None,
             term_event_end: None,
             commit_pacing: settings.commit_pacing,
@@ -313,12 +324,6 @@ impl Common {
             term_history: recovered.term_history,
         };
         (common, State::Init(Init::new(Stage::Flag, cut)))
-    }
-
-    /// Returns the node's promise: the lowest term in which it may still follow, vote or report.
-    #[must_use]
-    pub(crate) const fn promise(&self) -> i64 {
-        self.promise
     }
 
     /// Returns the highest log position known to be committed since the node started.
@@ -350,6 +355,24 @@ impl Common {
     #[must_use]
     pub(crate) const fn is_impaired(&self) -> bool {
         self.impaired.is_some()
+    }
+
+    /// Returns whether this node has never had a term, and knows of no data that it should have.
+    pub(super) fn is_new(&self) -> bool {
+        self.is_impaired() && self.log_term() < 0 && !self.lacks_data()
+    }
+
+    /// Returns how far this node has come, if it `has_role` as a leader or a follower or has none.
+    pub(crate) fn footing(&self, has_role: bool) -> Footing {
+        if self.lacks_data() {
+            Footing::LacksData
+        } else if self.is_new() {
+            Footing::New
+        } else if has_role && !self.is_impaired() {
+            Footing::Settled
+        } else {
+            Footing::Unsettled
+        }
     }
 
     /// Returns whether this node has found data missing, and has not yet recovered (09 §19.4 A).
@@ -463,8 +486,10 @@ impl Common {
     }
 
     /// Raises the promised term, below which this node takes no part, and the candidate term to
-    /// `term`, in memory only. They are written to disk before anything depends on them.
+    /// `term`, in memory only. They are written to disk before anything depends on them. That ends a waiver
+    /// for a lower term, even if the promise was as high before, because `term` may have a leader.
     pub(crate) fn raise_promise(&mut self, term: i64) {
+        self.waived.take_if(|it| it.term < term);
         self.promise = self.promise.max(term);
         self.candidate_term = self.candidate_term.max(term);
     }
@@ -498,6 +523,7 @@ impl MemberRecord {
             has_reported_term: false,
             leads: None,
             fenced_since_ns: None,
+            refuses_up_to: -1,
             late_until_ns: None,
             counts_from_ns: i64::MIN,
             backlog_until_ns: i64::MIN,

@@ -58,6 +58,8 @@ pub struct NodeStateEntry {
     /// A commit position that the node has seen, below which it refuses to truncate its log even
     /// after a restart. An outdated value is harmless.
     pub(crate) commit: i64,
+    /// The service version that the log has activated up to `commit`, or 0 (09 §19.4 Y 6).
+    pub(crate) service_version: u16,
     /// The log truncation in progress, if any.
     pub(crate) truncation: Option<Truncation>,
 }
@@ -68,8 +70,16 @@ impl NodeStateEntry {
         impaired: false,
         strict_from: -1,
         commit: 0,
+        service_version: 0,
         truncation: None,
     };
+
+    /// Forgets what is known to be committed beyond the `end` of a log that has lost data.
+    pub(super) const fn forget_after(&mut self, end: i64) {
+        if end < self.commit {
+            (self.commit, self.service_version) = (end, 0);
+        }
+    }
 }
 
 /// A truncation of the log (spec 09 §19.4 R).

@@ -16,6 +16,9 @@ pub(super) const STORE_INTERVAL_NS: i64 = 1_000_000_000;
 /// Runs `FOLLOWER_READY`: reports the position to the leader and completes the election. If the
 /// report cannot be sent, it is repeated in `CLOSED`.
 pub(crate) fn ready_tick(mut following: Following, turn: &mut StepContext<'_>) -> State {
+    if turn.awaits_recovery(following.term, following.leader_commit.unwrap_or(0)) {
+        return await_recovery(following, turn);
+    }
     following.reported_ns = None;
     turn.report(&mut following, 0);
     following.heard_ns = turn.now();
@@ -28,12 +31,22 @@ pub(crate) fn ready_tick(mut following: Following, turn: &mut StepContext<'_>) -
     )
 }
 
+/// Follows the log in `FOLLOWER_READY` until the member is whole (09 §19.4 D 4).
+fn await_recovery(mut following: Following, turn: &mut StepContext<'_>) -> State {
+    if turn.facts.image.is_some_and(|image| image.closed) {
+        return turn.enter_init(Code::FollowerReady, Reason::LogEnded);
+    }
+    if turn.since_state_change() >= turn.facts.settings.leader_heartbeat_timeout_ns {
+        return turn.enter_init(Code::FollowerReady, Reason::Timeout);
+    }
+    turn.report(&mut following, 0);
+    turn.consume();
+    State::FollowerReady(following)
+}
+
 pub(crate) fn follower_tick(mut following: Following, turn: &mut StepContext<'_>) -> State {
     turn.report(&mut following, 0);
     turn.consume();
-    if let Some(leader_commit) = following.leader_commit {
-        turn.clear_impaired_if_recovered(following.term, leader_commit);
-    }
     store_commit(turn);
     let readable = turn.append().position().min(turn.common.notified);
     if let Some(image) = turn
@@ -46,6 +59,9 @@ pub(crate) fn follower_tick(mut following: Following, turn: &mut StepContext<'_>
     }
     if turn.has_transfer_vote() {
         return turn.enter_init(Code::Closed, Reason::Called);
+    }
+    if turn.has_vote_request() && !turn.still_leads(&following) {
+        return turn.enter_init(Code::Closed, Reason::VoteRequest);
     }
     if turn.now() >= following.silent_ns(turn.facts.settings) {
         return turn.enter_init(Code::Closed, Reason::LeaderSilent);
@@ -66,7 +82,6 @@ pub(crate) fn leader_tick(mut leading: Leading, turn: &mut StepContext<'_>) -> S
     turn.commit(&count);
     let pacing = turn.common.commit_pacing(turn.rules());
     turn.announce_commit(&mut leading, &count, pacing);
-    turn.clear_impaired_if_recovered(leading.term, turn.common.commit);
     store_commit(turn);
     State::Closed(Closed::Leader(leading))
 }
@@ -90,6 +105,16 @@ impl StepContext<'_> {
         !self.rules().is_strict_or_mixed()
             || self.common.since_ns > since_ns
             || reporting.count() + 1 >= self.needed()
+    }
+}
+
+/// Stores an activation at once, because a later start reads it in the log only after its election.
+pub(super) fn store_version(turn: &mut StepContext<'_>, version: u16) {
+    if turn.rules().is_strict_or_mixed() && version > turn.common.entry.service_version {
+        let entry = &mut turn.common.entry;
+        (entry.commit, entry.service_version) = (entry.commit.max(turn.common.commit), version);
+        let entry = *entry;
+        turn.issue(|ticket| Effect::WriteNodeState { ticket, entry });
     }
 }
 

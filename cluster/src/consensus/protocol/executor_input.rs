@@ -61,6 +61,10 @@ pub(crate) enum ExecutorInput {
     TruncationRefused,
     /// What the comparisons of the member's services now allow (09 §19.4 Y 3, Y 13).
     Fitness(crate::consensus::diverged::Fitness),
+    /// The member has applied the log up to where this service version is in force (09 §19.4 Y 6).
+    ServiceVersion(u16),
+    /// Whether the members have yet to store an identity for their cluster (09 §19.4 I 11).
+    AwaitsIdentity(bool),
     /// A member, which may be this one, says whether it is behind with its work (09 §19.4 L 2).
     Lateness(Lateness),
     /// A leader, which may be this member, steps down without a successor (09 §19.4 L 4).

@@ -166,8 +166,8 @@ fn gives_way(nominate: &Nominate, turn: &StepContext<'_>, leader: usize, term: i
     turn.rules().is_strict_or_mixed() && is_waiting && turn.may_follow(leader, term)
 }
 
-const fn is_below_promise(turn: &StepContext<'_>, term: i64) -> bool {
-    turn.rules().is_strict_or_mixed() && term < turn.common.promise
+fn is_below_promise(turn: &StepContext<'_>, term: i64) -> bool {
+    turn.rules().is_strict_or_mixed() && turn.common.has_promised_above(term)
 }
 
 /// Drops a message from a deposed leader, whose term is below one that this member has voted in or

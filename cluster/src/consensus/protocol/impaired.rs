@@ -34,6 +34,8 @@ pub(crate) struct Impaired {
     /// position from that term's leader, because under load a slow disk would never reach the
     /// latest one.
     goal: Option<(i64, i64)>,
+    /// The term whose leader this node has voted for, or is, after it has heard all others.
+    elected: Option<i64>,
     /// The rank below which a candidate lacks committed data that another node has, or may have.
     pub(super) least_rank: Option<Rank>,
     /// The known commit position of data that this node has found missing, and waits for.
@@ -91,6 +93,7 @@ impl Impaired {
             keeps_tail: false,
             given_up: None,
             goal: None,
+            elected: None,
             least_rank: None,
             missing_data: None,
             clearing_flag: None,
@@ -130,9 +133,9 @@ impl StepContext<'_> {
         let Some(term) = self.common.members[member].leads else {
             return true;
         };
-        // If the leader's term is below one that this node has promised to honour, the canvass only
-        // deposes that leader, so it is safe to send.
-        if term < self.common.promise
+        // If the leader's term is below one that this node has promised to honour, that leader gets no
+        // help from the canvass, so it is safe to send.
+        if self.common.has_promised_above(term)
             || self.all_reported_terms()
             || impaired.given_up == Some((member, term))
         {
@@ -156,15 +159,17 @@ impl StepContext<'_> {
     /// lost state may do so only if all other voters have reported since it entered `CANVASS`, and
     /// no log is better than the candidate's last term and position, `rank` (09 §19.4 D 2). The
     /// candidate must also have the committed data of the learners (K 13), and what this node has found
-    /// missing (A). A disqualified node never elects itself (U 3).
+    /// missing (A). A node does not elect itself while it is unfit (Y 3), or while its new cluster
+    /// has no identity (I 11).
     pub(crate) fn may_elect(&self, candidate: usize, rank: Rank) -> bool {
-        if self.common.is_unfit() && candidate == self.common.own {
+        let common = &*self.common;
+        let awaits_identity = common.awaits_identity && common.is_new() && !common.java_seen;
+        if candidate == common.own && (common.is_unfit() || awaits_identity) {
             return false;
         }
-        let Some(impaired) = &self.common.impaired else {
+        let Some(impaired) = &common.impaired else {
             return true;
         };
-        let common = &*self.common;
         let mut others = common.other_voters().filter(|&member| member != candidate);
         let is_best = others.all(|member| {
             let evidence = common.evidence_at_stamp(member);
@@ -219,9 +224,9 @@ impl StepContext<'_> {
         let impaired = common
             .impaired
             .get_or_insert_with(|| Impaired::since(now_ns));
-        impaired.term_history_above_log = true;
+        (impaired.term_history_above_log, impaired.elected) = (true, None);
         common.entry.impaired = true;
-        common.entry.commit = common.entry.commit.min(to);
+        common.entry.forget_after(to);
         init::truncating(Truncation { to, term })
     }
 
@@ -251,23 +256,39 @@ impl StepContext<'_> {
         });
     }
 
+    /// Notes that this node has voted in `term`, or has won it. By D 2, that term's leader has all that the
+    /// node may have acknowledged before.
+    pub(super) fn note_elected(&mut self, term: i64) {
+        if let Some(impaired) = &mut self.common.impaired {
+            impaired.elected = Some(term);
+        }
+    }
+
+    /// Returns whether the end of the election waits for this node to be whole, so that every member which has
+    /// joined a term can elect the next leader.
+    pub(super) fn awaits_recovery(&mut self, term: i64, leader_commit: i64) -> bool {
+        self.clear_impaired_if_recovered(term, leader_commit);
+        self.common.is_impaired()
+    }
+
     /// Starts recording in `node-state.dat` that this node is no longer impaired, once `term` is on
     /// disk and the log has reached a commit position from that term's leader (09 §19.4 D 4). The
     /// position, `leader_commit`, counts only if it is above the term's base, which shows that a
-    /// quorum had adopted the term.
-    pub(crate) fn clear_impaired_if_recovered(&mut self, term: i64, leader_commit: i64) {
+    /// quorum had adopted the term. A node that has elected that leader needs only the term's base.
+    fn clear_impaired_if_recovered(&mut self, term: i64, leader_commit: i64) {
         let Some(impaired) = self.common.impaired else {
             return;
         };
         let Some(proof) = self.common.term_history.proof(term) else {
             return;
         };
-        if impaired.clearing_flag.is_some() || leader_commit <= proof.base() {
+        let has_elected = impaired.elected == Some(term);
+        if impaired.clearing_flag.is_some() || !has_elected && leader_commit <= proof.base() {
             return;
         }
         let goal = impaired.goal.filter(|(of, _)| *of == term);
         let goal = goal.unwrap_or((term, leader_commit));
-        if self.append().position() < goal.1 {
+        if !has_elected && self.append().position() < goal.1 {
             self.common.impaired = Some(Impaired {
                 goal: Some(goal),
                 ..impaired
@@ -309,6 +330,13 @@ impl StepContext<'_> {
     pub(crate) fn note_term(&mut self, member: usize, term: i64) {
         self.note_term_reported(member);
         if self.with_lost_promise().is_some() {
+            self.adopt_term(term);
+        }
+    }
+
+    /// Promises a term that another member has named, because this node may have voted in it before.
+    pub(super) fn adopt_term(&mut self, term: i64) {
+        if term > self.common.promise {
             self.common.raise_promise(term);
         }
     }

@@ -210,7 +210,8 @@ pub(crate) fn ready_tick(mut state: LeaderReady, turn: &mut StepContext<'_>) -> 
     }
     let count = turn.count(&state.leading);
     let may_start = state.leading.gate_open || turn.rules() == Rules::Aeron;
-    if may_start && count.adopted >= turn.needed() && state.appending.is_none() {
+    let is_ready = !turn.awaits_recovery(state.leading.term, 0);
+    if may_start && is_ready && count.adopted >= turn.needed() && state.appending.is_none() {
         let ticket = turn.issue(|ticket| Effect::AppendTermEvent {
             ticket,
             leadership_term_id: state.leading.term,
@@ -280,7 +281,18 @@ impl StepContext<'_> {
         if heard + 1 < self.needed() {
             return Some(Reason::InactiveQuorum);
         }
-        (leading.term < self.common.promise).then_some(Reason::Deposed)
+        (self.common.has_promised_above(leading.term)).then_some(Reason::Deposed)
+    }
+
+    /// Returns whether a quorum has adopted this leader's term, and one without `member` can still follow it.
+    pub(super) fn has_quorum_without(&self, leading: &Leading, member: usize) -> bool {
+        let since_ns = self.now() - self.facts.settings.leader_heartbeat_timeout_ns;
+        let can_follow = |at: &usize| {
+            let report = self.common.evidence[*at].filter(|it| it.at_ns > since_ns);
+            *at != member && report.is_some_and(|it| it.promise <= leading.term)
+        };
+        leading.gate_open
+            && 1 + self.common.other_voters().filter(can_follow).count() >= self.needed()
     }
 
     /// Steps down at once, because a leader's or follower's message has a greater term (09 §19.4 P
@@ -358,7 +370,7 @@ pub(crate) fn canvass_position(
         Rules::Mixed | Rules::Strict => {
             turn.report_of(member, Kind::Canvass, rank, message.leadership_term_id);
             let promise = message.leadership_term_id.max(log_term);
-            if promise > leading.term {
+            if log_term > leading.term || promise > leading.term && !turn.can_waive(promise) {
                 return greater_promise(state, turn, member, &leading, promise);
             }
             turn.common.members[member].fenced_since_ns = None;
@@ -384,17 +396,12 @@ fn greater_promise(
     leading: &Leading,
     promise: i64,
 ) -> State {
-    let count = turn.count(leading);
-    let member_is_active =
-        usize::from(turn.common.evidence[member].is_some() && turn.common.votes(member));
-    let has_others = leading.gate_open && count.active - member_is_active >= turn.needed();
-    // Do not adopt the member's greater term yet, because that would depose this leader at once.
-    // `depose` adopts it when the leader steps down.
+    // A waiver takes a round trip and a write. It never comes if the others cannot give it.
     let since = turn.common.members[member]
         .fenced_since_ns
         .unwrap_or_else(|| turn.now());
     let waited = turn.now() >= since + turn.facts.settings.leader_heartbeat_timeout_ns;
-    if has_others && !waited {
+    if turn.has_quorum_without(leading, member) && !waited {
         turn.common.members[member].fenced_since_ns = Some(since);
         return state;
     }

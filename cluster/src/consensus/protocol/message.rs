@@ -8,7 +8,11 @@ pub use crate::consensus::codecs::consensus::{
     CanvassPosition, CommitPosition, NewLeadershipTerm, StopCatchup,
 };
 use crate::consensus::{
-    proposed::TermProposed, recorded::Recorded, rules::FromMemory, term_history::TermOnDisk,
+    codecs::waiver::{Waiver, WaiverStep},
+    proposed::TermProposed,
+    recorded::Recorded,
+    rules::FromMemory,
+    term_history::TermOnDisk,
 };
 
 /// A candidate's request for a vote (template 51).
@@ -132,7 +136,7 @@ impl Proven<AppendPosition> {
     /// Creates a position report from a term that is on disk and a position that is recorded (spec
     /// 09 §19.4 F).
     #[must_use]
-    pub const fn append_position(
+    pub(crate) const fn append_position(
         term: TermOnDisk,
         recorded: Recorded,
         follower_member_id: i32,
@@ -174,6 +178,14 @@ impl Proven<Vote> {
     }
 }
 
+impl Proven<Waiver> {
+    /// Creates a step of a waiver that claims nothing about the sender's disk.
+    pub(super) fn waiver(waiver: Waiver) -> Self {
+        debug_assert!(waiver.step != WaiverStep::Refused, "that needs a proof");
+        Self(waiver)
+    }
+}
+
 /// A message that cannot be sent until its candidate term is on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnsentMessage {
@@ -181,6 +193,8 @@ pub enum UnsentMessage {
     RequestVote(RequestVote),
     /// A voter's response.
     Vote(Vote),
+    /// A follower's refusal of all votes up to a term.
+    Waiver(Waiver),
 }
 
 impl UnsentMessage {
@@ -190,6 +204,7 @@ impl UnsentMessage {
         match self {
             Self::RequestVote(request) => request.candidate_term_id,
             Self::Vote(vote) => vote.candidate_term_id,
+            Self::Waiver(waiver) => waiver.promise,
         }
     }
 
@@ -202,6 +217,7 @@ impl UnsentMessage {
         Some(match self {
             Self::RequestVote(request) => Message::RequestVote(Proven(request)),
             Self::Vote(vote) => Message::Vote(Proven(vote)),
+            Self::Waiver(waiver) => Message::Waiver(Proven(waiver)),
         })
     }
 }
@@ -225,6 +241,8 @@ pub enum Message {
     CatchupPosition(CatchupPosition),
     /// The `StopCatchup` message (template 57).
     StopCatchup(StopCatchup),
+    /// The `Waiver` message (template 1017).
+    Waiver(Proven<Waiver>),
 }
 
 impl Message {
@@ -240,7 +258,8 @@ impl Message {
             Self::CanvassPosition(_)
             | Self::Vote(_)
             | Self::NewLeadershipTerm(_)
-            | Self::CommitPosition(_) => false,
+            | Self::CommitPosition(_)
+            | Self::Waiver(_) => false,
         }
     }
 }

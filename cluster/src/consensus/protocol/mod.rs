@@ -26,6 +26,7 @@
 //! | `commit_pacing.rs` `deadlines.rs` | When an established leader sends its commit position, and when `CLOSED` needs a tick |
 //! | `executor_input.rs` | The inputs of a step |
 //! | `transfer.rs` | Leadership transfer |
+//! | `waiver.rs` | The return of a member that has promised a term without a leader |
 //! | `voters.rs` | Voters and learners, and the arrival of a new roster (§19.4 K) |
 //! | `pause.rs` | A leader that resumes after a pause |
 //! | `refusals.rs` | A follower whose leader's machine refuses its datagrams |
@@ -65,6 +66,7 @@ mod step;
 mod transfer;
 mod turn;
 mod voters;
+mod waiver;
 
 pub(crate) use commit_pacing::CommitPacing;
 pub(crate) use common::{Common, Recovered};

@@ -5,6 +5,7 @@ use super::message::{
     AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
     RequestVote, StopCatchup, Vote,
 };
+use crate::consensus::codecs::waiver::Waiver;
 
 /// A message in transit: its plain values, without the proofs that it was built from.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +18,7 @@ pub(crate) enum Packet {
     CommitPosition(CommitPosition),
     CatchupPosition(CatchupPosition),
     StopCatchup(StopCatchup),
+    Waiver(Waiver),
 }
 
 impl Packet {
@@ -34,6 +36,7 @@ impl Packet {
             Self::CommitPosition(it) => it.leadership_term_id,
             Self::CatchupPosition(it) => it.leadership_term_id,
             Self::StopCatchup(it) => it.leadership_term_id,
+            Self::Waiver(it) => it.leadership_term_id.max(it.promise),
         }
     }
 }

@@ -92,8 +92,9 @@ impl StepContext<'_> {
     pub(crate) fn note_abdication(&mut self, member: usize, message: &CanvassPosition) {
         let led = self.common.members[member].leads.take();
         let term = self.common.leadership_term_id;
-        let is_in_its_term =
-            message.log_leadership_term_id == term && message.leadership_term_id == term;
+        let promise = message.leadership_term_id;
+        let is_in_its_term = message.log_leadership_term_id == term
+            && (promise == term || self.common.is_waived(term, promise));
         if self.majority_wins() && led == Some(term) && is_in_its_term {
             self.common.leader_update_ns = None;
             self.common.abdicated = Some(member);

@@ -21,7 +21,7 @@ use super::{
     state::{Closed, State},
     transfer,
     turn::StepContext,
-    voters,
+    voters, waiver,
 };
 use crate::consensus::{
     evidence::{Kind, Rank},
@@ -145,6 +145,8 @@ fn transition(mut state: State, turn: &mut StepContext<'_>, input: ExecutorInput
                 return turn.enter_init(state.code(), Reason::Failed);
             }
         }
+        Input::AwaitsIdentity(awaits) => common.awaits_identity = awaits,
+        Input::ServiceVersion(version) => established::store_version(turn, version),
         Input::Lateness(word) => {
             if let Some(member) = common.index_of(word.member_id) {
                 let until_ns = facts.now_ns + facts.settings.leader_heartbeat_timeout_ns;
@@ -233,6 +235,12 @@ fn on_message(state: State, turn: &mut StepContext<'_>, packet: &Packet) -> Stat
             state
         }
         Packet::StopCatchup(message) => rejoin::stop_catchup(state, turn, message),
+        Packet::Waiver(message) => {
+            if let Some(member) = heard(&state, turn, message.member_id) {
+                waiver::on_message(&state, turn, member, message);
+            }
+            state
+        }
     }
 }
 
@@ -267,7 +275,7 @@ fn tick(state: State, turn: &mut StepContext<'_>) -> State {
     // reporting to a leader of a lower term (09 §19.4 P 1).
     if let Some(following) = state.following()
         && turn.rules().is_strict_or_mixed()
-        && following.term < turn.common.promise
+        && turn.common.has_promised_above(following.term)
     {
         return turn.enter_init(code, Reason::Deposed);
     }

@@ -204,6 +204,7 @@ impl StepContext<'_> {
         for member in &mut self.common.members {
             member.vote = None;
             member.fenced_since_ns = None;
+            member.refuses_up_to = -1;
             (member.counts_from_ns, member.backlog_until_ns) = (i64::MIN, i64::MIN);
             member.catchup = Catchup::NotRequested;
             member.catchup_end = None;

@@ -52,7 +52,7 @@ impl<'a> View<'a> {
             Some((term, Standing::Follower { term, leader }))
         });
         let standing = match leader.or(follower) {
-            Some((term, it)) if rules == Rules::Strict && term >= common.promise() => it,
+            Some((term, it)) if rules == Rules::Strict && !common.has_promised_above(term) => it,
             _ => Standing::None,
         };
         Self {

@@ -408,7 +408,7 @@ impl ReadFault {
             (Self::AnyNonce, Some(ReadMessage::Grant(grant))) => grant.nonce = reader.nonce,
             (Self::ImpairedEchoes, Some(ReadMessage::Confirm(confirm))) if !view.is_whole => {
                 let (term, leader) = (confirm.leadership_term_id, confirm.leader_member_id);
-                if member.process.as_ref().map(|it| it.common.promise()) <= Some(term) {
+                if (member.process.as_ref()).is_none_or(|it| !it.common.has_promised_above(term)) {
                     (view.is_whole, view.standing) = (true, Standing::Follower { term, leader });
                 }
             }

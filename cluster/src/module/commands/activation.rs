@@ -11,7 +11,7 @@ use crate::{
     NOTICE,
     consensus::{
         codecs::ConsensusMessage,
-        protocol::To,
+        protocol::{ExecutorInput, To},
         versions::{LogFormat, Supported, VersionsAnswer},
     },
     module::{
@@ -42,6 +42,8 @@ needs! {
 #[derive(Debug)]
 pub(crate) struct Activation {
     shown: u16,
+    /// Whether this build is known to support the version that the member has stored.
+    is_build_checked: bool,
     /// The requested version, and how far the request has come.
     request: Option<(u16, Step)>,
     refusal: Option<Adding<Counter>>,
@@ -62,6 +64,7 @@ impl Create for Activation {
         needs.counters.set_versions(shown, needs.supported());
         Self {
             shown,
+            is_build_checked: false,
             request: None,
             refusal: None,
         }
@@ -73,7 +76,8 @@ impl Component for Activation {
 
     #[inline]
     fn due(&self, needs: &ActivationNeeds<'_>) -> Due {
-        Due::busy_if(self.request.is_some() || self.shown != needs.log.version())
+        let is_shown = self.is_build_checked && self.shown == needs.log.version();
+        Due::busy_if(self.request.is_some() || !is_shown)
     }
 
     #[inline]
@@ -82,9 +86,13 @@ impl Component for Activation {
     }
 
     fn poll(&mut self, needs: &mut ActivationNeeds<'_>) -> Result<usize, ModuleError> {
+        if !std::mem::replace(&mut self.is_build_checked, true) {
+            needs.check_build()?;
+        }
         let active = needs.log.version();
         if std::mem::replace(&mut self.shown, active) != active {
             needs.counters.set_versions(active, needs.supported());
+            needs.outbox.submit(ExecutorInput::ServiceVersion(active));
             let member = needs.own.id;
             tracing::info!(target: NOTICE, "member {member} has reached service version {active}");
         }
@@ -201,6 +209,20 @@ fn ask(
 impl ActivationNeeds<'_> {
     pub(super) fn supported(&self) -> Supported {
         self.services.reports().supported()
+    }
+
+    /// Stops a member whose log has an activation that its build lacks. It would otherwise find that out only
+    /// in its replay, after an election that it may have won.
+    fn check_build(&self) -> Result<(), ModuleError> {
+        let (version, supported) = (
+            self.election.common().entry.service_version,
+            self.supported(),
+        );
+        if version <= supported.highest {
+            return Ok(());
+        }
+        let supported = supported.to_string();
+        Err(ModuleError::OldBuild { version, supported })
     }
 
     #[inline]

@@ -16,6 +16,7 @@ impl ModuleError {
         matches!(
             self,
             Self::AckOutOfSequence { .. }
+                | Self::OldBuild { .. }
                 | Self::ServiceTwice { .. }
                 | Self::PendingMessagesFull { .. }
                 | Self::ServiceDiffers { stops: true, .. }

@@ -428,6 +428,18 @@ pub enum ModuleError {
         /// This member's cluster directory.
         cluster_dir: PathBuf,
     },
+    /// The member's log has activated a version that its services lack.
+    #[error(
+        "service version {version} is in force, but this build supports {supported}. Run a build that \
+         supports version {version}, and keep the directories"
+    )]
+    #[non_exhaustive]
+    OldBuild {
+        /// The version that is in force.
+        version: u16,
+        /// The versions that all services support.
+        supported: String,
+    },
     /// This member has no cluster identity yet, and other members claim two different ones.
     #[error(
         "member {member_id} belongs to cluster {theirs:016x}, but another member belongs to \

@@ -9,7 +9,7 @@ use crate::{
     NOTICE,
     consensus::{
         codecs::identity::Introduction,
-        identity::{Agreement, Claim, Identity, Origin, Trailer},
+        identity::{Agreement, Claim, Footing, Identity, Origin, Trailer},
         members::Members,
         roster::Sender,
     },
@@ -185,7 +185,7 @@ impl IdentityFilter {
         false
     }
 
-    /// Reports a member's identity that differs from `other`, which is this member's if it has confirmed one.
+    /// Reports a member's identity that differs from `other`, which is this member's if it has a claim.
     fn report_conflict(
         &mut self,
         member_id: i32,
@@ -196,13 +196,13 @@ impl IdentityFilter {
         if self.is_new(member_id, Conflict::Identity(theirs)) {
             let (theirs, other) = (theirs.get(), other.get());
             faults.report(match own {
-                Claim::Confirmed(_) => ModuleError::OtherCluster {
+                Claim::Confirmed(_) | Claim::Proposed(_) => ModuleError::OtherCluster {
                     member_id,
                     theirs,
                     ours: other,
                     cluster_dir: self.cluster_dir.clone(),
                 },
-                Claim::None | Claim::Proposed(_) => ModuleError::TwoClusters {
+                Claim::None => ModuleError::TwoClusters {
                     member_id,
                     theirs,
                     other,
@@ -269,12 +269,17 @@ impl IdentityFilter {
         self.claim == Claim::None
     }
 
+    /// Returns whether every member is known to have stored a proposal or an identity.
+    pub(super) fn protects_all(&self) -> bool {
+        self.agreement.protects_all(self.claim)
+    }
+
     /// Advances the agreement on the cluster identity. Returns whether this member's claim is on
     /// disk, so that it may be sent.
     pub(crate) fn advance(
         &mut self,
         files: &mut IdentityFiles,
-        is_settled: bool,
+        footing: Footing,
         now_ns: i64,
         random: impl FnOnce() -> u64,
     ) -> bool {
@@ -286,7 +291,7 @@ impl IdentityFilter {
                 files.forget_origin();
                 Some(Claim::Confirmed(identity))
             }
-            None => self.agreement.next(self.claim, is_settled, now_ns, random),
+            None => self.agreement.next(self.claim, footing, now_ns, random),
         };
         next.inspect(|claim| files.store(*claim, self.own_id))
             .is_none()

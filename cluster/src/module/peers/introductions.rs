@@ -3,7 +3,8 @@
 use super::identity_filter::INTERVAL_NS;
 use crate::{
     consensus::{
-        protocol::To,
+        identity::Footing,
+        protocol::{ExecutorInput, To},
         roster::{Membership, Standing},
     },
     module::{
@@ -15,8 +16,8 @@ use crate::{
 
 needs! {
     struct IntroductionsNeeds;
-    mut: peers, identity_files, rng;
-    ref: now, membership, election, sessions;
+    mut: peers, identity_files, rng, outbox;
+    ref: context, now, membership, election, sessions;
 }
 
 /// The component that stores this member's claim, and sends it to the others in introductions.
@@ -35,6 +36,7 @@ impl Create for Introductions {
             .peers
             .identity
             .begin(needs.identity_files, needs.now.mono_ns);
+        needs.inform_election();
         Self {
             was_settled: false,
             is_storing: false,
@@ -56,9 +58,11 @@ impl Component for Introductions {
     }
 
     fn poll(&mut self, needs: &mut IntroductionsNeeds<'_>) -> Result<usize, ModuleError> {
+        needs.inform_election();
         let (election, now, filter) = (needs.election, *needs.now, &mut needs.peers.identity);
         let has_role = election.leads() || election.following().is_some();
-        let is_settled = has_role && !election.common().is_impaired();
+        let footing = election.common().footing(has_role);
+        let is_settled = footing == Footing::Settled;
         if filter.has_former_sessions()
             && is_settled
             && let Some(term) = election.common().term_history().last()
@@ -75,7 +79,7 @@ impl Component for Introductions {
         }
         // Mixing in the clock keeps identities distinct even if two processes have the same seed.
         let random = || needs.rng.u64(..) ^ now.epoch_ns.cast_unsigned();
-        self.is_storing = !filter.advance(needs.identity_files, is_settled, now.mono_ns, random);
+        self.is_storing = !filter.advance(needs.identity_files, footing, now.mono_ns, random);
         if self.is_storing {
             return Ok(0);
         }
@@ -84,7 +88,12 @@ impl Component for Introductions {
             || filter.is_awaited()
             || has_just_settled && filter.is_blank()
         {
-            self.due_ns = now.mono_ns.saturating_add(INTERVAL_NS);
+            // A new cluster waits for these, and the first ones may find no connection yet.
+            let interval_ns = match footing {
+                Footing::New => INTERVAL_NS.min(needs.context.election_status_interval.0),
+                _ => INTERVAL_NS,
+            };
+            self.due_ns = now.mono_ns.saturating_add(interval_ns);
             let introduction = filter.introduce();
             needs.peers.send_bytes(To::All, &introduction)?;
         }
@@ -93,4 +102,16 @@ impl Component for Introductions {
 
     /// The protocol uses neither leaders nor terms.
     fn on_election(&mut self, _: i64, _: &mut IntroductionsNeeds<'_>) {}
+}
+
+impl IntroductionsNeeds<'_> {
+    /// Tells the election whether a new cluster must still wait for its identity. A roster has one.
+    fn inform_election(&mut self) {
+        let stored = self.membership.as_deref().map(Membership::stored);
+        let is_static = stored.is_none_or(|it| it.standing == Standing::Static);
+        let awaits = is_static && !self.peers.identity.protects_all();
+        if awaits != self.election.common().awaits_identity {
+            self.outbox.submit(ExecutorInput::AwaitsIdentity(awaits));
+        }
+    }
 }

@@ -42,6 +42,7 @@ pub(crate) fn encode(message: &protocol::Message, endpoint: &str, out: &mut [u8]
         }
         .encode(out),
         M::StopCatchup(m) => m.encode(out),
+        M::Waiver(m) => m.message().encode(out),
     }
     .ok()
 }
@@ -130,6 +131,7 @@ pub(super) fn from_member(
             })
         }
         ConsensusMessage::StopCatchup(m) => Packet::StopCatchup(*m),
+        ConsensusMessage::Waiver(m) => Packet::Waiver(*m),
         _ => return None,
     };
     Some(FromMember {

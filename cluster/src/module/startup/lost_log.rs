@@ -61,6 +61,7 @@ impl LogReset {
             // No log is left to truncate. The log to be copied is not known to be committed, and
             // may have to be truncated.
             commit: 0,
+            service_version: 0,
             truncation: None,
             ..before.unwrap_or(NodeStateEntry::ABSENT)
         };

@@ -14,6 +14,7 @@ const INTENT: NodeStateEntry = NodeStateEntry {
     impaired: false,
     strict_from: 3,
     commit: 0x0102_0304_0506_0700,
+    service_version: 2,
     truncation: Some(Truncation { to: 960, term: 2 }),
 };
 

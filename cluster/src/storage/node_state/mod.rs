@@ -8,8 +8,8 @@
 //! ```
 //!
 //! The Taranis entry holds the `impaired` flag (the member may have lost votes or log data), the
-//! first term written under the strict rules, a known commit position, and any log truncation in
-//! progress. A second flag says that the run which wrote the entry syncs its log and its votes. Older
+//! first term written under the strict rules, a known commit position with its service version, and any log
+//! truncation in progress. A second flag says that the run which wrote the entry syncs its log and its votes. Older
 //! releases clear that flag at every start.
 //!
 //! The page cache id changes whenever unsynced data may have been lost. Aeron stops reading at the
@@ -67,6 +67,8 @@ const BOOT_AT: usize = OURS_AT + HEADER_LENGTH + OURS_LENGTH;
 const CACHE_AT: usize = BOOT_AT + HEADER_LENGTH + ID_LENGTH;
 const ID_LENGTH: usize = 16;
 const FLAGS_AT: usize = OURS_AT + HEADER_LENGTH;
+/// The upper half of the flags holds the service version.
+const VERSION_SHIFT: u32 = 16;
 const IMPAIRED: i32 = 1;
 const SYNCED: u8 = 2;
 
@@ -398,7 +400,8 @@ fn cache_of(file: &[u8]) -> PageCache {
 fn encode_entry(entry: &NodeStateEntry) -> Vec<u8> {
     let truncation = entry.truncation.unwrap_or(Truncation { to: -1, term: -1 });
     let mut bytes = header(OURS_LENGTH, TARANIS_ENTRY);
-    bytes.extend((if entry.impaired { IMPAIRED } else { 0 }).to_le_bytes());
+    let flags = if entry.impaired { IMPAIRED } else { 0 };
+    bytes.extend((flags | i32::from(entry.service_version) << VERSION_SHIFT).to_le_bytes());
     bytes.extend([0; 4]);
     for value in [
         entry.strict_from,
@@ -480,6 +483,7 @@ fn our_entry(file: &[u8]) -> Option<NodeStateEntry> {
         impaired: i32_at(file, at)? & IMPAIRED != 0,
         strict_from: i64_at(file, at + 8)?,
         commit: i64_at(file, at + 16)?,
+        service_version: (i32_at(file, at)? >> VERSION_SHIFT) as u16,
         truncation: (to >= 0).then_some(Truncation { to, term }),
     })
 }

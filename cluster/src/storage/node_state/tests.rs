@@ -12,6 +12,7 @@ const ENTRY: NodeStateEntry = NodeStateEntry {
     impaired: true,
     strict_from: 3,
     commit: 4_096,
+    service_version: 0,
     truncation: Some(Truncation { to: 960, term: 2 }),
 };
 const WHOLE: NodeStateEntry = NodeStateEntry {

@@ -19,7 +19,6 @@ use crate::{
 
 /// The results of the comparisons with the history and with the other members.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Comparisons {
     policy: StopDiverged,
     /// Whether the services have passed the entries that others had applied before them.
