@@ -9,8 +9,7 @@ pub(super) use crate::node::simulated::configs::*;
 use crate::{
     client::ClusterContext,
     node::{
-        Members, NodeSettings, ThreadingMode, encryption::EncryptionSection,
-        settings::production::ProductionNode,
+        Members, NodeSettings, encryption::EncryptionSection, settings::production::ProductionNode,
     },
 };
 
@@ -33,19 +32,6 @@ pub(super) fn cnc_lengths() -> Lengths {
 /// Like [`members`], with the machines' hostnames instead of their addresses.
 pub(super) fn named_members(count: usize) -> Members {
     members_at(count, |machine, port| format!("node{}:{port}", machine - 1))
-}
-
-/// Returns the settings of a member that neither syncs nor has frame checksums, so that a power failure
-/// leaves the most for recovery to do. Plans and scenes turn them on.
-pub(super) fn node(
-    members: &Members,
-    member: usize,
-    threading_mode: ThreadingMode,
-) -> NodeSettings {
-    let mut settings = node_with_default_storage(members, member, threading_mode);
-    let storage = &mut settings.archive.storage;
-    (storage.file_sync_level, storage.record_checksum) = (0, None);
-    settings
 }
 
 /// Returns the settings that `init-config --production` writes for a member. They differ only in the

@@ -1,11 +1,14 @@
-//! The account of which faults and rare branches a set of runs has reached.
+//! The account of which faults and rare branches a set of runs has reached, and of how they have failed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
 };
 
-use super::plan::{Kind, listed};
+use super::{
+    error::{Severity, SimError},
+    plan::{Kind, listed},
+};
 use crate::node::ThreadingMode;
 
 listed! {
@@ -38,6 +41,7 @@ listed! {
 #[derive(Clone, Debug, Default)]
 pub struct Coverage {
     runs: u64,
+    failures: BTreeMap<Severity, u64>,
     begun: BTreeMap<Kind, u64>,
     /// The faults that were left out, because the promises would not have covered them.
     skipped: BTreeMap<Kind, u64>,
@@ -53,7 +57,7 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    pub(super) fn of_one_run() -> Self {
+    pub(crate) fn of_one_run() -> Self {
         Self {
             runs: 1,
             ..Self::default()
@@ -70,6 +74,10 @@ impl Coverage {
         self.modes.insert((kind, mode.layout_name()));
         let pairs = others.flat_map(|other| [(kind, other), (other, kind)]);
         self.overlaps.extend(pairs);
+    }
+
+    pub(crate) fn on_failure(&mut self, error: &SimError) {
+        *self.failures.entry(error.severity()).or_default() += 1;
     }
 
     pub(super) fn on_skipped(&mut self, kind: Kind) {
@@ -94,6 +102,7 @@ impl Coverage {
         self.runs += other.runs;
         self.rounds += other.rounds;
         self.on_wait(other.longest_wait_ns);
+        sum(&mut self.failures, other.failures);
         sum(&mut self.begun, other.begun);
         sum(&mut self.skipped, other.skipped);
         sum(&mut self.branches, other.branches);
@@ -119,6 +128,11 @@ impl fmt::Display for Coverage {
         for branch in Branch::ALL {
             let runs = self.branches.get(branch).copied().unwrap_or(0);
             writeln!(f, "{branch:<22} {runs:>7}")?;
+        }
+        writeln!(f, "\nfailure                   runs")?;
+        for severity in Severity::ALL {
+            let runs = self.failures.get(severity).copied().unwrap_or(0);
+            writeln!(f, "{severity:<22} {runs:>7}")?;
         }
         let rounds = self.rounds;
         let faults = self.begun.iter().filter(|it| *it.0 != Kind::Snapshot);

@@ -2,7 +2,20 @@
 
 use taranis_runtime::sim::NotReached;
 
+use super::plan::listed;
 use crate::node::{NodeError, simulated::StartError};
+
+listed! {
+    /// What a failure means for users.
+    pub(crate) enum Severity {
+        /// Something is lost, repeated, falsified or leaked.
+        Safety,
+        /// A sound majority does not serve, or a member does not return.
+        Liveness,
+        /// The cluster serves, but later than it has promised.
+        Delay,
+    }
+}
 
 /// The reason why a simulation run failed. Running the same seed again reproduces the failure.
 #[derive(Debug, thiserror::Error)]
@@ -37,9 +50,28 @@ pub enum SimError {
     /// An agent, or the run itself, panicked.
     #[error("panicked: {0}")]
     Panicked(String),
-    /// One or more invariants were violated. Each string describes one violation.
+    /// One or more invariants of safety were violated. Each string describes one violation.
     #[error("{}", .0.join("\n"))]
     Broken(Vec<String>),
+    /// The cluster does not serve, or the run stands still.
+    #[error("{0}")]
+    Stuck(String),
+    /// A client has waited for too long, a sound leader has lost its term, or a stall is reported late.
+    #[error("{0}")]
+    Delayed(String),
+}
+
+impl SimError {
+    pub(crate) const fn severity(&self) -> Severity {
+        match self {
+            // The assertions of the agents guard their data.
+            Self::Broken(_) | Self::Panicked(_) => Severity::Safety,
+            Self::Start { .. } | Self::InVain { .. } | Self::Ended { .. } | Self::Stuck(_) => {
+                Severity::Liveness
+            }
+            Self::Delayed(_) => Severity::Delay,
+        }
+    }
 }
 
 impl From<StartError> for SimError {

@@ -138,7 +138,7 @@ impl Observer {
                 && check.is_violated(&seen.counters, commit, now_ns)
             {
                 let position = shown.commit_position;
-                self.rules.on_violation(format!(
+                self.rules.on_delay(format!(
                     "member {member} cannot commit beyond position {position}, and does not say so"
                 ));
             }

@@ -29,7 +29,7 @@ pub(super) fn world(seed: u64) -> Settings {
 
 pub(super) fn member(member: usize) -> NodeSettings {
     let members = configs::members(MEMBERS);
-    let mut settings = configs::node_with_default_storage(&members, member, ThreadingMode::OneCore);
+    let mut settings = configs::node(&members, member, ThreadingMode::OneCore);
     settings.driver.loss_report_buffer_length = TERM;
     settings.archive.storage.segment_file_length = TERM;
     let cluster = &mut settings.cluster.context;

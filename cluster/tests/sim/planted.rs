@@ -108,8 +108,10 @@ fn found(members: usize, service: fn() -> Box<dyn ClusteredService>) -> SimError
 /// Asserts that the run reports an invariant violation that contains `expected`.
 fn breaks(members: usize, service: fn() -> Box<dyn ClusteredService>, expected: &str) {
     let found = found(members, service);
-    let SimError::Broken(broken) = found else {
-        panic!("{found}");
+    let broken = match found {
+        SimError::Broken(broken) => broken,
+        SimError::Delayed(delay) => vec![delay],
+        _ => panic!("{found}"),
     };
     let is_expected = broken.iter().any(|one| one.contains(expected));
     assert!(is_expected, "{expected}: {broken:?}");

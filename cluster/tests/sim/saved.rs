@@ -34,6 +34,7 @@ plans! {
     candidate_reaches_one_of_five,
     damage_drops_output,
     damage_in_a_kept_recording,
+    damaged_output_holds_the_log,
     damaged_tail_fires_no_timer_twice,
     damaged_tail_is_compared,
     departed_leader_hears_its_service,
@@ -44,8 +45,12 @@ plans! {
     first_recording_on_a_full_disk,
     first_recording_without_a_service,
     flood_begins_in_a_snapshot,
+    flood_fills_a_window_of_cheap_messages,
+    flood_follows_a_burst,
+    flood_follows_a_power_cut,
     flood_waits_through_a_snapshot,
     followers_just_within_half_a_term,
+    foreign_disk_meets_a_new_cluster,
     former_log_is_not_accounted_for,
     gaps_of_an_outage_are_repaired_together,
     grown_founder_loses_its_disk,
@@ -59,15 +64,19 @@ plans! {
     install_finds_a_late_orphan,
     install_finds_an_active_orphan,
     install_on_a_full_disk,
+    interrupted_copy_is_not_leaked,
     interrupted_snapshot_loses_its_channel,
     invalid_header_hides_the_third_copy,
+    kill_follows_the_first_election,
     kill_then_power_cut_keeps_the_log,
     late_follower_has_longest_log,
     late_follower_wins,
+    late_service_holds_a_replay,
     leader_is_repaired_before_a_cut_in_the_sector,
     leader_is_repaired_before_followers_cut,
     leader_lost_during_a_comparison,
     leader_waits_for_a_receiver,
+    lone_candidate_returns,
     long_datagrams_among_five,
     long_datagrams_of_leader,
     long_datagrams_reach_no_follower_that_catches_up,
@@ -85,6 +94,7 @@ plans! {
     power_cut_during_a_truncation,
     queries_follow_a_name,
     redirects_are_paced,
+    refused_candidate_returns,
     roster_mode_begins_as_an_archive_returns,
     roster_then_restart,
     service_starts_beside_a_dead_node,
@@ -139,9 +149,20 @@ fn report_of(name: &str, text: &str) -> (String, u64) {
     (coverage.to_string(), took_ms)
 }
 
+/// A plan must keep the settings with which it has failed, even if a default changes.
+fn assert_names_its_settings(name: &str, text: &str) {
+    let whole = Plan::parse(name, text).unwrap().to_string();
+    for setting in whole.lines().filter(|it| !it.starts_with("at ")) {
+        let key = setting.split(' ').next();
+        let is_named = text.lines().any(|line| line.split(' ').next() == key);
+        assert!(is_named, "{name} needs the line `{setting}`");
+    }
+}
+
 /// A change of timing or of the budget can make a run skip the fault that its plan was saved for.
 fn assert_passes(name: &str) {
     let text = fs::read_to_string(folder().join(format!("{name}.plan"))).unwrap();
+    assert_names_its_settings(name, &text);
     let (report, took_ms) = report_of(name, &text);
     let rounds = report
         .lines()

@@ -32,6 +32,7 @@ pub(in crate::recorder) struct Positions {
 
 /// The segment that the writes in flight must go to.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct Target {
     /// The stream positions of its file, which are empty while none is open.
     positions: Range<i64>,

@@ -51,8 +51,9 @@ const PRINTING: i64 = -1;
 /// summary, and finally a hash over every delivered byte and completion. The same plan gives the same
 /// hash.
 ///
-/// A failure or panic is reported on standard error, with the command that reproduces it, and the
-/// remaining seeds still run. The exit status is 0 if all runs pass, 1 if any fails, and 2 for
+/// A failure is one of safety, of liveness or of delay. It is reported on standard error, with the
+/// command that reproduces it, and the remaining seeds still run.
+/// The exit status is 0 if all runs pass, 1 if any fails, and 2 for
 /// invalid flags.
 #[derive(Debug, Args)]
 #[command(
@@ -87,7 +88,7 @@ pub(crate) struct Sim {
     /// Begin no further seed after this time, such as 600s.
     #[arg(long, value_name = "TIME", value_parser = time_limit, requires = "many")]
     time_limit: Option<Nanos>,
-    /// End with a report of the faults and the rare branches that the runs have reached.
+    /// End with a report of the faults and the rare branches that the runs have reached, and of their failures.
     #[arg(long)]
     report: bool,
     /// Do not print the event trace.
@@ -234,10 +235,17 @@ impl Sim {
     ) -> Result<bool, NodeError> {
         match (&outcome, &self.plan) {
             (Ok(outcome), _) => CLI.print(&text(outcome))?,
-            (Err(error), Some(path)) => CLI.print_error(&format!("{}: {error}", path.display())),
+            (Err(error), Some(path)) => {
+                CLI.print_error(&format!(
+                    "{}: {}: {error}",
+                    path.display(),
+                    error.severity()
+                ));
+            }
             (Err(error), None) => {
                 CLI.print_error(&format!(
-                    "seed {seed}: {error}\ntry: taranis {}",
+                    "seed {seed}: {}: {error}\ntry: taranis {}",
+                    error.severity(),
                     self.again(seed)
                 ));
             }
@@ -289,7 +297,11 @@ fn run(plan: &Plan, trace: Trace) -> Run {
 /// Calls `run` on a new thread, and fails if the virtual time that it publishes stands still. Such a
 /// thread is left behind, because nothing can interrupt a duty cycle that does not return.
 fn watched(interval: Duration, run: impl FnOnce(Word64) -> Run + Send + 'static) -> Run {
-    let failed = |error| (Err(error), Coverage::default());
+    let failed = |error| {
+        let mut coverage = Coverage::of_one_run();
+        coverage.on_failure(&error);
+        (Err(error), coverage)
+    };
     let (virtual_ns, (result, finished)) = (Word64::alone(0), channel());
     let published = virtual_ns.clone();
     let thread = thread::Builder::new().name("simulation".to_owned());
@@ -312,11 +324,11 @@ fn watched(interval: Duration, run: impl FnOnce(Word64) -> Run + Send + 'static)
         let is_still = now_ns == seen_ns && now_ns != PRINTING;
         (seen_ns, checks) = (now_ns, if is_still { checks + 1 } else { 0 });
     }
-    failed(SimError::Broken(vec![format!(
+    failed(SimError::Stuck(format!(
         "the run makes no progress: it has had no event for {:?} of real time, since {seen_ns} ns of \
          virtual time",
         interval * STILL_CHECKS
-    )]))
+    )))
 }
 
 /// Prints the smallest plan that fails as this one does, with the failure as a comment.

@@ -29,8 +29,8 @@ use crate::{
 /// multicast ingress late misses the first one.
 const REPEAT_NS: i64 = 1_000_000_000;
 
-const SILENT: &str = "the leader does not respond to the request for them; it runs Aeron or an \
-    older release of Taranis, or the cluster is suspended";
+const SILENT: &str = "the leader does not respond to the request for them; it runs Aeron, \
+    or the cluster is suspended";
 const NO_REPORT: &str = "the leader's service does not report to a client with a window; it runs in \
     Aeron's Java container, or it does not respond to clients";
 const FULL: &str = "the cluster has as many such clients as its cluster.max_callers allows";

@@ -76,7 +76,7 @@ pub(crate) fn members_at(count: usize, endpoint: fn(u8, u16) -> String) -> Membe
 }
 
 /// Returns the settings of a member with the given threading mode.
-pub(crate) fn node_with_default_storage(
+pub(crate) fn node(
     members: &Members,
     member: usize,
     threading_mode: ThreadingMode,

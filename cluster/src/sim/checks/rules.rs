@@ -37,6 +37,8 @@ pub(crate) struct Rules {
     /// The isolated members, each with the index of the first bid sent after it was isolated.
     deposed: BTreeMap<usize, usize>,
     broken: Vec<String>,
+    /// The first violation that only delays the clients or the operator.
+    delay: Option<String>,
 }
 
 /// The greatest commit position observed on a member, since its last start and overall.
@@ -97,6 +99,11 @@ impl Rules {
         self.broken.push(violation);
     }
 
+    /// Records a violation that loses nothing.
+    pub(crate) fn on_delay(&mut self, violation: String) {
+        self.delay.get_or_insert(violation);
+    }
+
     /// Forgets what was observed after the member state `kept`, because a majority has lost its
     /// unsynced data. That state must survive, but everything after it may be replaced.
     pub(crate) fn forget_after(&mut self, kept: Option<MemberState>) {
@@ -146,9 +153,13 @@ impl Rules {
         &self.leaders
     }
 
-    /// Returns a description of each violation found so far.
+    /// Returns a description of each violation of safety found so far.
     pub(crate) fn broken(&self) -> &[String] {
         &self.broken
+    }
+
+    pub(crate) fn delay(&self) -> Option<&str> {
+        self.delay.as_deref()
     }
 
     fn check_commit(&mut self, member: usize, shown: MemberState) {
@@ -185,7 +196,7 @@ impl Rules {
         }
         // A leader that is stopping may still show an earlier term.
         if let Some((healthy, before)) = self.kept.filter(|(_, before)| *before < term) {
-            self.broken.push(format!(
+            self.on_delay(format!(
                 "member {member} leads term {term}, though member {healthy} led term {before} and was healthy"
             ));
         }
@@ -261,9 +272,10 @@ mod tests {
         for look in before {
             rules.look(look);
         }
-        assert!(rules.broken().is_empty(), "{:?}", rules.broken());
+        assert_eq!((rules.broken(), rules.delay()), (&[][..], None));
         rules.look(last);
-        let broken = rules.broken();
+        let unsafe_ones = rules.broken().iter().map(String::as_str);
+        let broken: Vec<_> = unsafe_ones.chain(rules.delay()).collect();
         assert_eq!(broken.len(), expected.len(), "{broken:?}");
         for (found, expected) in broken.iter().zip(expected) {
             assert!(found.starts_with(expected), "{found}");

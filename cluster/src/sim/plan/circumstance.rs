@@ -3,7 +3,7 @@
 
 use taranis_runtime::cycle::Rng;
 
-use super::{Fault, Feature, Kind, Plan, Target, draw::MS};
+use super::{Fault, Feature, Kind, Period, Plan, Target, draw::MS};
 
 /// Members that start this far apart cannot help each other before an archive gives up a repair.
 const STAGGER_NS: u64 = 6_000 * MS;
@@ -68,6 +68,7 @@ impl Circumstance {
         let (first, leader) = (faults[0], Target::FromLeader(0));
         let event = |kind, at_ns, lasts_ns, target| Fault {
             at_ns,
+            period: Period::Serving,
             lasts_ns,
             kind,
             target,

@@ -8,7 +8,7 @@ use taranis_runtime::{
     cycle::Rng,
 };
 
-use super::{Fault, Feature, Kind, Plan, Shape, Target, circumstance::Circumstance};
+use super::{Fault, Feature, Kind, Period, Plan, Shape, Target, circumstance::Circumstance};
 use crate::{node::ThreadingMode, sim::bug::Bug};
 
 /// Mixed into the seed so that the plan's random numbers differ from the simulator's.
@@ -16,6 +16,8 @@ const PLAN: u64 = 0x5EED_0F57;
 /// The same for the choice of the production settings.
 const PRODUCTION: u64 = 0x9D0D_0C71;
 pub(super) const MS: u64 = 1_000_000;
+/// The longest time within which a plan's independent faults begin.
+const SPAN_MAX_NS: u64 = 7_000 * MS;
 pub(super) const MODES: [ThreadingMode; 4] = [
     ThreadingMode::OneCore,
     ThreadingMode::Shared,
@@ -60,7 +62,7 @@ impl Plan {
             flipped: constraints.flipped,
             faults: Vec::new(),
         };
-        plan.draw_production();
+        plan.draw_production(constraints);
         for &feature in Feature::ALL {
             let Some(percent) = percent_with(feature, plan.has(Feature::Roster)) else {
                 continue;
@@ -77,9 +79,10 @@ impl Plan {
             plan.shape.bids *= 4;
         }
         let kinds = kinds(&mut rng, &plan);
-        let span_ns = plan.heartbeat_timeout_ns() * rng.u64(2..8);
+        // Long pauses between faults cost time, and test nothing.
+        let span_ns = (plan.heartbeat_timeout_ns() * rng.u64(2..8)).min(SPAN_MAX_NS);
         let count = rng.usize(4..10);
-        if plan.has(Feature::Production) {
+        if plan.has(Feature::Production) && (plan.bug.is_some() || rng.u8(..3) == 0) {
             plan.replace_disk(span_ns, &mut rng);
         }
         while plan.faults.len() < count {
@@ -101,25 +104,31 @@ impl Plan {
             plan.add_long_fault(span_ns, &mut rng);
             plan.add_crash_loop(span_ns, &mut rng);
             plan.add_mistakes(&mut rng);
+            plan.add_early_faults(&mut rng);
         }
-        plan.faults.sort_by_key(|it| it.at_ns);
+        plan.sort_faults();
         plan
     }
 
-    /// Gives a tenth of the plans with three voters the production settings.
-    fn draw_production(&mut self) {
+    /// Gives half of the plans the production settings, with three voters, a typed service, a gateway and a
+    /// consumer.
+    fn draw_production(&mut self, constraints: &Constraints) {
+        use Feature::{Encryption, Gateway, Production, Purges, Roster, Typed};
         let mut rng = Rng::with_seed(self.seed ^ PRODUCTION);
         let is_drawn = match self.bug {
-            None => rng.u8(..10) == 0,
+            None => rng.bool(),
             Some(bug) => matches!(bug, Bug::LostRecords | Bug::UnlistedMembers),
         };
-        if !is_drawn || self.shape.voters != 3 {
+        if !is_drawn || constraints.voters.is_some_and(|it| it != 3) {
             return;
         }
-        self.features = vec![Feature::Roster, Feature::Purges, Feature::Production];
-        let encrypts = self.bug.is_none() && self.obstacle_to(Feature::Encryption).is_none();
-        self.features
-            .extend(encrypts.then_some(Feature::Encryption));
+        self.shape.voters = 3;
+        self.features = vec![Roster, Purges, Production];
+        if self.bug.is_none() {
+            let encrypts = self.obstacle_to(Encryption).is_none();
+            self.features.extend([Typed, Gateway]);
+            self.features.extend(encrypts.then_some(Encryption));
+        }
         let optional = [Feature::OneHost, Feature::TrimmedMembers].into_iter();
         self.features.extend(optional.filter(|_| rng.bool()));
         self.take_production_shape();
@@ -130,6 +139,7 @@ impl Plan {
         let timeout_ms = self.heartbeat_timeout_ns() / MS;
         let wipe = Fault {
             at_ns: rng.u64(..span_ns / MS / 2) * MS,
+            period: Period::Serving,
             lasts_ns: rng.u64(1..timeout_ms) * MS,
             kind: Kind::Wipe,
             target: Target::Node(pick(rng, &[0, 0, 1, 2])),
@@ -157,6 +167,7 @@ impl Plan {
         };
         let mut fault = Fault {
             at_ns: rng.u64(..span_ns / MS) * MS,
+            period: Period::Serving,
             lasts_ns: lasts_ms * MS,
             kind,
             target: Target::FromLeader(0),
@@ -188,6 +199,7 @@ impl Plan {
         let away_ms = rng.u64(200..800);
         let fault = Fault {
             at_ns: rng.u64(..span_ns / MS / 2) * MS,
+            period: Period::Serving,
             lasts_ns: 2 * away_ms * MS,
             kind: Kind::CrashLoop,
             target: Target::Node(self.backup()),
@@ -210,6 +222,7 @@ impl Plan {
     fn add_mistakes(&mut self, rng: &mut Rng) {
         use Kind::{MissingFiles, OlderFiles, OtherCluster, VanishingFiles};
         let timeout_ms = self.heartbeat_timeout_ns() / MS;
+        let pause_ms = timeout_ms.min(1_000);
         for _ in 0..pick(rng, &[0, 0, 1, 2]) {
             let kinds = [
                 MissingFiles,
@@ -222,8 +235,9 @@ impl Plan {
             let hits_backup = self.has(Feature::Backup) && kind.is_mistake() && rng.bool();
             let ends = self.faults.iter().map(|it| it.at_ns + it.lasts_ns);
             let fault = Fault {
-                at_ns: ends.max().unwrap_or(0) + rng.u64(timeout_ms..3 * timeout_ms) * MS,
-                lasts_ns: rng.u64(1..6 * timeout_ms) * MS,
+                at_ns: ends.max().unwrap_or(0) + rng.u64(pause_ms..3 * pause_ms) * MS,
+                period: Period::Serving,
+                lasts_ns: rng.u64(1..timeout_ms + 5 * pause_ms) * MS,
                 kind,
                 target: match hits_backup {
                     true => Target::Node(self.backup()),
@@ -232,8 +246,60 @@ impl Plan {
                 detail: rng.u16(..),
                 until_served: false,
             };
-            self.faults
-                .extend(kind.obstacle_in(self).is_none().then_some(fault));
+            if kind.obstacle_in(self).is_none() {
+                self.faults.push(fault);
+                self.add_during(fault, rng);
+            }
+        }
+    }
+
+    /// Gives half of the mistakes with files another fault, which begins just before or during it.
+    fn add_during(&mut self, mistake: Fault, rng: &mut Rng) {
+        let may_meet = |it: &Kind| match mistake.kind {
+            Kind::OlderFiles => it.may_meet_older_files(),
+            _ => it.may_meet_missing_files(),
+        };
+        let kinds = Kind::ALL
+            .iter()
+            .copied()
+            .filter(|it| is_drawn_alone(*it, self));
+        let kinds: Vec<_> = kinds.filter(may_meet).collect();
+        if !mistake.kind.is_mistake() || rng.bool() {
+            return;
+        }
+        let kind = pick(rng, &kinds);
+        let fault = Fault {
+            at_ns: mistake.at_ns - MS + rng.u64(..=mistake.lasts_ns / MS) * MS,
+            lasts_ns: duration(rng, kind, self.heartbeat_timeout_ns()),
+            kind,
+            target: Target::Node(rng.usize(..self.shape.voters)),
+            detail: rng.u16(..),
+            ..mistake
+        };
+        self.faults.push(fault);
+    }
+
+    /// Gives many plans faults in the cluster's first moments: while it is founded, or as soon as all have joined.
+    fn add_early_faults(&mut self, rng: &mut Rng) {
+        let (period, within_us) = match rng.u8(..10) {
+            0 | 1 => (Period::Founding, 150_000),
+            2 | 3 => (Period::Serving, pick(rng, &[1, 10_000])),
+            _ => return,
+        };
+        let is_early = |it: &Kind| it.may_hit_founding() && is_drawn_alone(*it, self);
+        let kinds: Vec<_> = Kind::ALL.iter().copied().filter(is_early).collect();
+        for _ in 0..rng.u8(1..=2) {
+            let kind = pick(rng, &kinds);
+            let fault = Fault {
+                at_ns: rng.u64(..within_us) * 1_000,
+                period,
+                lasts_ns: rng.u64(1..self.heartbeat_timeout_ns() / MS) * MS,
+                kind,
+                target: Target::FromLeader(rng.usize(..self.shape.voters)),
+                detail: rng.u16(..),
+                until_served: kind.may_be_extended(),
+            };
+            self.faults.push(fault);
         }
     }
 
@@ -249,6 +315,7 @@ impl Plan {
         let at_ns = at_ns.max(circumstance.earliest_ns());
         let fault = |rng: &mut Rng, kind: Kind, at_ns, target| Fault {
             at_ns,
+            period: Period::Serving,
             lasts_ns: duration(rng, kind, timeout_ns).max(circumstance.shortest_ns(kind)),
             kind,
             target,
@@ -337,7 +404,7 @@ fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
 
 fn shape(rng: &mut Rng, constraints: &Constraints) -> Shape {
     let (voters, bids) = (
-        pick(rng, &[1, 2, 3, 3, 3, 3, 3, 3, 4, 5]),
+        pick(rng, &[1, 1, 2, 3, 3, 3, 3, 4, 5, 5]),
         rng.usize(60..240),
     );
     let flipped = constraints.flipped.map_or(0, |it| it + 1);
@@ -366,7 +433,7 @@ const fn percent_with(feature: Feature, has_roster: bool) -> Option<u8> {
         Gateway => 30,
         Roster | ExactlyOnce | Purges | ImpatientPurges | LimitedIcmp => 50,
         Learner | AutomaticSnapshots | Zeros => 35,
-        Backup | Encryption | ServiceProcesses | Hostnames | SmallMtu => 25,
+        Backup | Encryption | ServiceProcesses | Hostnames | SmallMtu | Typed | BareFrames => 25,
         LateRoster | ShortWrites => 20,
         LargeSnapshots | LateChecksums | LatePurges | Audit => 12,
         TimerFlood => 4,
@@ -380,25 +447,25 @@ fn is_needed(feature: Feature, bug: Bug) -> Option<bool> {
     match feature {
         Feature::Encryption => Some(matches!(bug, Bug::ClonedMachines | Bug::PlainLog)),
         Feature::ExactlyOnce => Some(bug == Bug::BlindResends),
-        Feature::Gateway | Feature::LateChecksums | Feature::Zeros => Some(false),
+        Feature::BareFrames => Some(bug == Bug::UnverifiedDisks),
+        Feature::Gateway | Feature::LateChecksums | Feature::Zeros | Feature::Typed => Some(false),
         _ => None,
     }
 }
 
+/// Returns whether a plan can have this kind, and needs no arrangement for it.
+fn is_drawn_alone(kind: Kind, plan: &Plan) -> bool {
+    use Kind::{Activate, BlockingService, CrashLoop, OtherCluster, Overload, Restore};
+    !matches!(
+        kind,
+        Activate | BlockingService | Overload | Restore | CrashLoop | OtherCluster
+    ) && !kind.is_mistake()
+        && kind.obstacle_in(plan).is_none()
+}
+
 /// Returns the kinds from which a plan takes its faults.
 fn kinds(rng: &mut Rng, plan: &Plan) -> Vec<Kind> {
-    let is_drawn = |it: &Kind| {
-        !matches!(
-            it,
-            Kind::Activate
-                | Kind::BlockingService
-                | Kind::Overload
-                | Kind::Restore
-                | Kind::CrashLoop
-                | Kind::OtherCluster
-        ) && !it.is_mistake()
-            && it.obstacle_in(plan).is_none()
-    };
+    let is_drawn = |it: &Kind| is_drawn_alone(*it, plan);
     let mut kinds: Vec<_> = Kind::ALL.iter().copied().filter(is_drawn).collect();
     rng.shuffle(&mut kinds);
     kinds.truncate(rng.usize(2..=6));
@@ -446,6 +513,17 @@ mod tests {
         assert_eq!(plans().find_map(|it| it.contradiction()), None);
         let faults = plans().flat_map(|it| it.faults);
         assert!(faults.filter(|it| it.kind != Kind::Snapshot).count() > 5 * 1_000);
+    }
+
+    #[test]
+    fn half_of_the_plans_are_of_production_and_many_have_early_faults_or_opt_out() {
+        let count = |has: &dyn Fn(&Plan) -> bool| plans().filter(has).count();
+        let shipped = [Feature::Production, Feature::Typed, Feature::Gateway];
+        assert!((450..550).contains(&count(&|it| shipped.iter().all(|one| it.has(*one)))));
+        assert!(count(&|it| !it.faults_of(Period::Founding).is_empty()) > 150);
+        assert!(count(&|it| it.faults_of(Period::Serving)[0].at_ns < 10 * MS) > 150);
+        assert!(count(&|it| it.shape.sync_level == 0) > 200);
+        assert!(count(&|it| it.has(Feature::BareFrames)) > 80);
     }
 
     #[test]

@@ -76,9 +76,9 @@ listed! {
         /// One voter, a majority, all voters or the backup restart while a file or a directory is missing or
         /// empty. Those that cannot go on without it then get it back.
         MissingFiles,
-        /// The same for one node, whose files vanish while it runs. It is restarted within about a second.
+        /// The same for a minority or the backup, whose files vanish while they run. They are restarted within about a second.
         VanishingFiles,
-        /// The same for one node that restarts halfway, with the files that it had at the beginning.
+        /// The same for such nodes that restart halfway, with the files that they had at the beginning.
         OlderFiles,
         /// The node stays down, and clients find another cluster at its address. That is a new one, or a copy
         /// of the backup.
@@ -159,8 +159,8 @@ impl Kind {
             MissingFiles | VanishingFiles | OlderFiles => (has_checksums, "checksums"),
             // A process that has just started belongs to no cluster yet.
             OtherCluster => (
-                voters > 2 && !plan.has(Feature::Gateway) && !plan.has_fault(&[Overload, Restore]),
-                "three voters, and a plan without gateway, overload and restore",
+                voters > 2 && !plan.has_fault(&[Overload, Restore]),
+                "three voters, and a plan without overload and restore",
             ),
             CrashLoop => (plan.has(Feature::Backup), "the feature backup"),
             TurnOn => (late.iter().any(|it| plan.has(*it)), "a late feature"),
@@ -260,6 +260,30 @@ impl Kind {
         of_links
             || of_speed
             || matches!(self, Kill | CrashLoop | Stop | Pause | Snapshot | Transfer)
+    }
+
+    /// Returns whether members keep their promises if the fault comes while some of them lack files.
+    pub(crate) const fn may_meet_missing_files(self) -> bool {
+        self.may_meet_restore()
+            || self.may_meet_older_files()
+            || matches!(self, PowerCut | Remount | SlowDisk | NewBuild)
+    }
+
+    /// Returns whether the fault leaves a quorum without the members that have older files. They cannot tell all
+    /// of those from the current ones (`docs/durability.md`).
+    pub(crate) const fn may_meet_older_files(self) -> bool {
+        matches!(
+            self,
+            ClockStep | DeafClient | Snapshot | Activate | CrashLoop
+        )
+    }
+
+    /// Returns whether the fault can hit members that have yet to found their cluster.
+    pub(super) const fn may_hit_founding(self) -> bool {
+        matches!(
+            self,
+            Kill | Stop | Pause | PowerCut | Isolate | CutOneWay | SlowDisk
+        )
     }
 
     /// Returns whether the fault acts on the leader or changes its quorum, whatever its target is.

@@ -133,14 +133,19 @@ listed! {
         /// The bids come one by one, so that a synced log gets zeros ahead of it. Each repeats one byte, and
         /// the disks tear blocks.
         Zeros,
+        /// The service has a record of its types, and digests of its whole state.
+        Typed,
+        /// Frames have no checksums, except on disks that tear blocks.
+        BareFrames,
     }
 }
 
 /// A fault or an operator's action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fault {
-    /// The time from the moment at which the new cluster is complete.
+    /// The time from the beginning of its period.
     pub(super) at_ns: u64,
+    pub(super) period: Period,
     pub(super) lasts_ns: u64,
     pub(super) kind: Kind,
     pub(super) target: Target,
@@ -148,6 +153,15 @@ pub(super) struct Fault {
     pub(super) detail: u16,
     /// Whether the fault goes on after its time for as long as a sound majority owes an answer.
     pub(super) until_served: bool,
+}
+
+/// The part of a run in which a fault begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Period {
+    /// From the first start of the members.
+    Founding,
+    /// From the moment at which all members have joined the new cluster, and those faults are over.
+    Serving,
 }
 
 /// The node that a fault hits.
@@ -166,6 +180,19 @@ impl Plan {
 
     pub(super) fn has_fault(&self, kinds: &[Kind]) -> bool {
         self.faults.iter().any(|it| kinds.contains(&it.kind))
+    }
+
+    /// Returns the faults of one period.
+    pub(super) fn faults_of(&self, period: Period) -> &[Fault] {
+        let founding = (self.faults).partition_point(|it| it.period == Period::Founding);
+        match period {
+            Period::Founding => &self.faults[..founding],
+            Period::Serving => &self.faults[founding..],
+        }
+    }
+
+    fn sort_faults(&mut self) {
+        self.faults.sort_by_key(|it| (it.period, it.at_ns));
     }
 
     pub(super) const fn majority(&self) -> usize {
@@ -231,7 +258,9 @@ impl Plan {
             Feature::ImpatientPurges => (self.has(Feature::Purges), "the feature purges"),
             Feature::LateRoster => (!self.has(Feature::Roster), "a plan without roster"),
             Feature::LatePurges => (!self.has(Feature::Purges), "a plan without purges"),
-            Feature::LateChecksums => (!self.has(Feature::Production), "a plan without production"),
+            Feature::LateChecksums | Feature::BareFrames => {
+                (!self.has(Feature::Production), "a plan without production")
+            }
             Feature::Production => (
                 self.has(Feature::Roster) && self.has(Feature::Purges),
                 "the features roster and purges",
@@ -254,6 +283,9 @@ impl Plan {
         let of_fault = |it: &Fault| match it.target {
             Target::Node(node) if self.nodes().all(|it| it != node) => {
                 Some(format!("the plan has no node{node}"))
+            }
+            _ if it.period == Period::Founding && !it.kind.may_hit_founding() => {
+                Some(format!("{} needs a cluster that is founded", it.kind))
             }
             _ => Some(format!("{} needs {}", it.kind, it.kind.obstacle_in(self)?)),
         };

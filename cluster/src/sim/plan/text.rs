@@ -2,9 +2,10 @@
 
 use std::{fmt, ops::RangeInclusive};
 
+use taranis_archive::context::Context as Storage;
 use taranis_runtime::config::{Bytes, ConfigError, Nanos, Setting, nearest};
 
-use super::{Fault, Feature, Kind, Plan, Shape, Target, VOTERS_MAX, draw::MODES};
+use super::{Fault, Feature, Kind, Period, Plan, Shape, Target, VOTERS_MAX, draw::MODES};
 use crate::node::ThreadingMode;
 
 const KEYS: [&str; 14] = [
@@ -23,7 +24,7 @@ const KEYS: [&str; 14] = [
     "flip",
     "at",
 ];
-const FAULT: &str = "`at TIME KIND [TARGET] [for TIME] [until-served] [detail NUMBER]`";
+const FAULT: &str = "`at TIME KIND [TARGET] [for TIME] [founding] [until-served] [detail NUMBER]`";
 const SECOND_NS: u64 = 1_000_000_000;
 
 /// A word that is not allowed, and what is.
@@ -43,7 +44,7 @@ impl Plan {
                 bids: 100,
                 bid_length: 288,
                 threading_mode: ThreadingMode::OneCore,
-                sync_level: 0,
+                sync_level: Storage::default().file_sync_level,
                 heartbeat_timeout: Nanos(300_000_000),
                 term_length: Bytes(64 << 10),
                 segment_length: Bytes(64 << 10),
@@ -72,7 +73,7 @@ impl Plan {
                     allowed,
                 })?;
         }
-        plan.faults.sort_by_key(|it| it.at_ns);
+        plan.sort_faults();
         if plan.has(Feature::Production) {
             plan.take_production_shape();
         }
@@ -170,6 +171,7 @@ fn fault(words: &[&str]) -> Result<Fault, BadWord> {
     };
     let mut fault = Fault {
         at_ns: time(at, times.clone())?,
+        period: Period::Serving,
         lasts_ns: 0,
         kind: variant(kind, Kind::ALL)?,
         target: Target::FromLeader(0),
@@ -181,6 +183,7 @@ fn fault(words: &[&str]) -> Result<Fault, BadWord> {
         match word {
             "for" => fault.lasts_ns = time(rest.next().unwrap_or(""), times.clone())?,
             "detail" => fault.detail = number(rest.next().unwrap_or(""), 0..=u16::MAX)?,
+            "founding" => fault.period = Period::Founding,
             "until-served" if fault.kind.may_be_extended() => fault.until_served = true,
             "until-served" => return Err(bad(word, format!("only a time for {kind}"))),
             _ => fault.target = target(word)?,
@@ -247,6 +250,9 @@ impl fmt::Display for Fault {
         if self.lasts_ns > 0 {
             write!(f, " for {}", Nanos(self.lasts_ns.cast_signed()))?;
         }
+        if self.period == Period::Founding {
+            write!(f, " founding")?;
+        }
         if self.until_served {
             write!(f, " until-served")?;
         }
@@ -293,6 +299,10 @@ mod tests {
             ("at 1s kill follower", "leader, leader+N or nodeN"),
             ("at 1s \x1b[0m", "`\\u{1b}[0m` is invalid"),
             ("at 1s snapshot until-served", "only a time for snapshot"),
+            (
+                "at 1s wipe founding",
+                "wipe needs a cluster that is founded",
+            ),
             ("at 1s kill node3", "the plan has no node3"),
             ("at 1s demote", "demote needs three voters and the feature"),
             ("features learner", "learner needs the feature roster"),

@@ -9,12 +9,9 @@ use super::{
     nodes::Nodes,
     settings::disk_faults,
 };
-use crate::{
-    module::monitoring::statistics::{HEARTBEAT, IMPAIRED},
-    sim::{
-        observer::MemberState,
-        plan::{Kind, Plan},
-    },
+use crate::sim::{
+    observer::MemberState,
+    plan::{Kind, Plan},
 };
 
 /// All positions of a recording.
@@ -51,8 +48,6 @@ struct Data {
     /// This lasts until the voter has caught up with `goal`, and votes.
     harm: Harm,
     goal: i64,
-    /// Whether the voter has shown since then that it is not impaired. That can take a further heartbeat.
-    has_recovered: bool,
     /// The position after which the voter could take damage in its log for a lost write.
     synced: i64,
     /// The most advanced state that the copy is known to hold.
@@ -73,7 +68,6 @@ impl<'p> Budget<'p> {
             // A member that has never followed a leader does not vote (09 §19.4 D).
             harm: Harm::Lost,
             goal: 0,
-            has_recovered: false,
             synced: 0,
             held: None,
             written: None,
@@ -112,10 +106,6 @@ impl<'p> Budget<'p> {
                 // A member that recovers may truncate its log, and copy it again.
                 copy.forget();
             }
-            // A new counter is zero until the member's first heartbeat.
-            let counter = |type_id| nodes.cluster.observer.counter(voter, type_id);
-            let is_unimpaired = || counter(HEARTBEAT) > Some(0) && counter(IMPAIRED) == Some(0);
-            copy.has_recovered = copy.harm == Harm::None && (copy.has_recovered || is_unimpaired());
             copy.note(now_ns, shown.filter(|_| copy.harm == Harm::None));
         }
     }
@@ -126,24 +116,16 @@ impl<'p> Budget<'p> {
         copy.harm == Harm::None && copy.unrepaired.is_empty()
     }
 
-    /// Returns whether a voter that is new or has lost data has stopped waiting for absent members.
-    pub(super) fn has_recovered(&self, voter: usize) -> bool {
-        self.copies[voter].has_recovered
-    }
-
     /// Returns whether the promises cover one more fault, and then accounts for it.
     pub(super) fn admit(&mut self, kind: Kind, node: usize) -> bool {
         let all = || self.copies.iter().enumerate();
         let others = || all().filter_map(|(at, it)| (at != node).then_some(it));
-        // An impaired voter cannot know that it has lost nothing, so it waits for a damaged longer log.
-        let is_harmed =
-            |it: &&Data| it.harm != Harm::None || !it.has_recovered && kind != Kind::Wipe;
-        let harmed = 1 + others().filter(is_harmed).count();
+        let harmed = 1 + others().filter(|it| it.harm != Harm::None).count();
         let is_minority = harmed <= self.copies.len() - self.plan.majority();
         match self.copies.get(node) {
             None => true,
             Some(_) if kind.loses_copy() => {
-                let is_allowed = is_minority && others().all(|it| it.damage.is_empty());
+                let is_allowed = is_minority && others().all(Data::is_repaired);
                 if is_allowed {
                     self.copies[node].harm = Harm::Lost;
                     self.copies[node].forget();
@@ -238,6 +220,12 @@ impl<'p> Budget<'p> {
 }
 
 impl Data {
+    /// Returns whether all damage is known to be gone. That of whole files and of the output is not followed.
+    fn is_repaired(&self) -> bool {
+        let is_followed = |it: &(Stream, Range<i64>)| it.0 != Stream::Output && it.1 != EVERYWHERE;
+        self.unrepaired.is_empty() && self.damage.iter().all(is_followed)
+    }
+
     fn forget(&mut self) {
         (self.held, self.written) = (None, None);
         self.unwritten.clear();

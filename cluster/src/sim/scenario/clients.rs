@@ -19,7 +19,7 @@ use crate::{
         coverage::{Branch, Coverage},
         error::SimError,
         observer::Observer,
-        plan::{Feature, Kind, Plan},
+        plan::{Feature, Kind, Period, Plan},
         workloads::{
             bidder::{Bidder, ClientCommand, ClientEvent},
             gateway::{Command, Gateway, GatewayControl, Refusal},
@@ -152,7 +152,7 @@ impl<'p> Clients<'p> {
     /// Spreads most bids over bursts: one at the start, one just before each fault, and two during it.
     pub(super) fn schedule_load(&mut self, nodes: &Nodes<'_>) {
         let (mut rng, mut bursts) = (Rng::with_seed(self.plan.seed), vec![(0, 3)]);
-        for fault in &self.plan.faults {
+        for fault in self.plan.faults_of(Period::Serving) {
             let before_ns = fault.at_ns.saturating_sub(rng.u64(..BURST_WITHIN_NS));
             // The answers to a client that does not read must fill its window.
             let weight = if fault.kind == Kind::DeafClient {
@@ -212,9 +212,11 @@ impl<'p> Clients<'p> {
         self.leader_lost_ns.get_or_insert(now_ns);
     }
 
-    /// Returns whether the bidder and the exactly-once client have reached their cluster, and accept no other.
+    /// Returns whether the clients have reached their cluster, and accept no other.
     pub(super) fn are_affiliated(&mut self) -> bool {
-        self.is_affiliated && (self.tally.as_mut()).is_none_or(|it| it.progress().answered > 0)
+        self.is_affiliated
+            && (self.tally.as_mut()).is_none_or(|it| it.progress().answered > 0)
+            && (self.gateway.as_mut()).is_none_or(|it| it.report().fills.is_some())
     }
 
     /// Returns the number of answered bids, if the bidder waits for more.

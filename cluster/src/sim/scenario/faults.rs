@@ -184,13 +184,16 @@ fn exclude_each_other(one: &Active, other: &Active) -> bool {
     both(|it| matches!(it, Kind::Demote | Kind::Remove | Kind::UndoReplace))
         || both(|it| it == Kind::SwapAddresses)
         || both(|it| it == Kind::Overload)
-        || [(one, other), (other, one)].iter().any(|(one, other)| {
-            match one.fault.kind {
-                Kind::Restore | Kind::MissingFiles => !other.fault.kind.may_meet_restore(),
-                // A member cannot tell all older files from the current ones (`docs/durability.md`).
-                kind => kind.is_mistake(),
-            }
-        })
+        || [(one, other), (other, one)]
+            .iter()
+            .any(|(one, other)| match one.fault.kind {
+                Kind::Restore => !other.fault.kind.may_meet_restore(),
+                Kind::MissingFiles | Kind::VanishingFiles => {
+                    !other.fault.kind.may_meet_missing_files()
+                }
+                Kind::OlderFiles => !other.fault.kind.may_meet_older_files(),
+                _ => false,
+            })
         || one.node == other.node && both(|it| it.loses_copy() || it == Kind::UndoReplace)
 }
 
@@ -254,7 +257,7 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
         Kind::MissingFiles | Kind::VanishingFiles | Kind::OlderFiles => {
             active.state = State::Mistake(Mistake::begin(scenario, active.fault, node, rng)?);
         }
-        Kind::ForeignDisk => found_alone(scenario, active)?,
+        Kind::ForeignDisk => found_alone(&mut scenario.nodes, active),
         Kind::SlowService => active.state = State::SlowService(0),
         Kind::HungService => {
             nodes.stall_service(node, FOR_GOOD_NS);
@@ -314,17 +317,13 @@ fn take_place(scenario: &mut Scenario<'_>, node: usize, rng: &mut Rng) -> Option
 }
 
 /// Has a voter found another cluster on an empty disk.
-fn found_alone(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
-    let (nodes, node) = (&mut scenario.nodes, active.node);
-    // Only a cluster with an identity is protected (`docs/durability.md`).
-    let mut others = (0..scenario.plan.shape.voters).filter(|it| *it != node);
-    others.find(|it| files::has_identity(&nodes.cluster, *it))?;
+fn found_alone(nodes: &mut Nodes<'_>, active: &mut Active) {
+    let node = active.node;
     let terms = nodes.cluster.observer.rules.leaders();
     let term = terms.last_key_value().map_or(0, |(term, _)| *term);
     nodes.wipe(node);
     nodes.all[node].disk = Disk::Alone;
     active.state = State::Founding(term + 3, active.began_ns + TERM_NS);
-    Some(())
 }
 
 /// Does what a fault does while it lasts, and returns whether it ends now. `is_over` is whether its time

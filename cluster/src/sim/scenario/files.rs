@@ -25,7 +25,7 @@ use crate::{
     sim::{
         cluster::SimCluster,
         configs::{CONFIG_DIR, DATA_DIR},
-        plan::Kind,
+        plan::{Feature, Kind},
     },
     storage::{
         identity_files, node_state,
@@ -418,11 +418,9 @@ pub(super) fn harm_file(
     rng: &mut Rng,
 ) -> Option<Copies> {
     // The manual says that a member cannot tell an older version of these from the current one.
-    let undetected = [
-        node_state::FILE_NAME,
-        roster_file::FILE_NAME,
-        layout::FILE_NAME,
-    ];
+    let mut undetected = vec![roster_file::FILE_NAME, layout::FILE_NAME];
+    let has_copy = scenario.plan.shape.sync_level > 0 || scenario.plan.has(Feature::Roster);
+    undetected.extend((!has_copy).then_some(node_state::FILE_NAME));
     let last = segments_of(scenario, voter, Stream::Log)
         .pop()
         .filter(|_| rng.bool());

@@ -121,12 +121,12 @@ impl Mistake {
         let (voters, now_ns) = (plan.shape.voters, nodes.cluster.now_ns());
         let is_backup = node == plan.backup();
         let is_ready = (0..voters).all(|it| files::has_record(&nodes.cluster, it))
-            && (0..voters).all(|it| scenario.budget.has_recovered(it))
             && scenario.budget.restorable().is_some();
         let count = match kind {
             _ if is_backup => 1,
             Kind::MissingFiles => draw_victims(plan, rng)?,
-            _ => (voters > 2).then_some(1)?,
+            // On a majority, the messages since the copy would be lost (`docs/durability.md`).
+            _ => Some(voters - plan.majority()).filter(|it| *it > 0)?,
         };
         let part = Part::draw(|| files::paths(&nodes.cluster, node), rng)
             .filter(|_| is_ready && node != plan.learner())?;

@@ -25,17 +25,17 @@ use self::{
     budget::{Budget, Kept},
     clients::Clients,
     faults::Active,
-    nodes::Nodes,
+    nodes::{Disk, Nodes},
 };
 use super::{
     checks::{
         founding::FoundingCheck,
-        overload::{OVERLOAD_WAIT_NS, OverloadCheck, Trouble},
+        overload::{OverloadCheck, Trouble},
         serving::{SERVE_TIMEOUTS, STALE_ADDRESS_NS, ServingCheck, Voter},
     },
     coverage::{Branch, Coverage},
     error::SimError,
-    plan::{Fault, Feature, Kind, Plan},
+    plan::{Fault, Feature, Kind, Period, Plan},
 };
 use crate::{service::ClusteredService, testing::text_of_panic};
 
@@ -61,7 +61,7 @@ pub fn run_plan(
         Scenario::begin(plan, nodes, &mut coverage)?.run()
     }));
     let outcome = outcome.unwrap_or_else(|it| Err(SimError::Panicked(text_of_panic(&*it))));
-    (outcome, coverage)
+    (outcome.inspect_err(|it| coverage.on_failure(it)), coverage)
 }
 
 struct Scenario<'p> {
@@ -74,7 +74,7 @@ struct Scenario<'p> {
     serving: ServingCheck,
     overload: OverloadCheck,
     coverage: &'p mut Coverage,
-    /// The time at which the cluster was first complete, from which the plan's times count.
+    /// The beginning of the current period, from which the plan's times count.
     origin_ns: u64,
     /// The faults that have not begun.
     pending: &'p [Fault],
@@ -106,10 +106,11 @@ impl<'p> Scenario<'p> {
     }
 
     fn run(mut self) -> Result<Outcome, SimError> {
-        if self.plan.has(Feature::Production) {
+        if self.plan.has(Feature::Production) || !self.plan.faults_of(Period::Founding).is_empty() {
             // A client does not wait for the operator.
             self.clients.allow(&self.nodes, 0, 1);
         }
+        self.inject(Period::Founding)?;
         self.wait("a leader", |it| {
             it.nodes.cluster.observer.leader().is_some()
         })?;
@@ -117,14 +118,19 @@ impl<'p> Scenario<'p> {
         changes::grow(&mut self)?;
         self.wait_for_all("all members to vote")?;
         self.nodes.is_complete = true;
-        (self.origin_ns, self.pending) = (self.now_ns(), &self.plan.faults);
         self.clients.schedule_load(&self.nodes);
+        self.inject(Period::Serving)?;
+        ending::conclude(self, election_ns)
+    }
+
+    /// Begins a period, and runs until its faults are over.
+    fn inject(&mut self, period: Period) -> Result<(), SimError> {
+        (self.origin_ns, self.pending) = (self.now_ns(), self.plan.faults_of(period));
         let ends = self.pending.iter().map(|it| it.at_ns + it.lasts_ns);
         self.pass_until(self.origin_ns + ends.max().unwrap_or(0))?;
         self.wait("the operators' procedures to end", |it| {
             it.pending.is_empty() && it.active.is_empty()
-        })?;
-        ending::conclude(self, election_ns)
+        })
     }
 
     fn now_ns(&self) -> u64 {
@@ -194,6 +200,9 @@ impl<'p> Scenario<'p> {
     fn tick(&mut self) -> Result<(), SimError> {
         let now_ns = self.now_ns();
         self.next_tick_ns = now_ns + TICK_NS;
+        if let Some(gateway) = &self.clients.gateway {
+            gateway.set_impostor(self.nodes.all.iter().any(|it| it.disk != Disk::Own));
+        }
         let observer = &mut self.nodes.cluster.observer;
         observer.check_stalls(now_ns);
         self.clients.poll(now_ns, observer, self.coverage);
@@ -223,7 +232,6 @@ impl<'p> Scenario<'p> {
         let voter = |voter| Voter {
             is_sound: self.nodes.is_up(voter)
                 && self.budget.is_whole(voter)
-                && self.budget.has_recovered(voter)
                 && !self.active.iter().any(|it| it.disables(voter)),
             shown: self.nodes.shown(voter),
             unreachable: links::unreachable_from(voter, &self.active, self.plan),
@@ -256,13 +264,13 @@ impl<'p> Scenario<'p> {
         if waited_ns <= SERVE_TIMEOUTS * self.plan.heartbeat_timeout_ns() {
             return Ok(());
         }
-        Err(SimError::Broken(vec![format!(
+        Err(SimError::Stuck(format!(
             "a sound majority has not answered for {SERVE_TIMEOUTS} heartbeat timeouts: {}",
             self.describe()
-        )]))
+        )))
     }
 
-    /// Checks that an overload alone delays the bids only a little.
+    /// Checks that an overload alone delays a bid by one window of the throttle at most.
     fn check_overload(&mut self, voters: &[Voter]) -> Result<(), SimError> {
         let is_well = |it: &Voter| it.is_sound && it.shown.is_some_and(|it| it.is_settled());
         let mut kinds = self.active.iter().map(|it| it.fault.kind);
@@ -274,15 +282,16 @@ impl<'p> Scenario<'p> {
             Trouble::OnlyOverload
         };
         let (now_ns, is_waiting) = (self.now_ns(), self.clients.unanswered().is_some());
-        let answered = self.clients.answered;
-        let waited_ns = (self.overload).waited_ns(now_ns, trouble, answered, is_waiting);
-        if waited_ns <= OVERLOAD_WAIT_NS {
+        let (answered, load) = (self.clients.answered, self.nodes.flood_cost.load());
+        let exceeded = (self.overload).exceeded_ns(now_ns, trouble, load, answered, is_waiting);
+        let Some(allowed_ns) = exceeded else {
             return Ok(());
-        }
-        Err(SimError::Broken(vec![format!(
-            "another client's flood has kept a bid waiting for a second: {}",
+        };
+        Err(SimError::Delayed(format!(
+            "another client's flood has kept a bid waiting for more than one window, of {} ms: {}",
+            allowed_ns / 1_000_000,
             self.describe()
-        )]))
+        )))
     }
 
     /// Gives a node an empty disk, and makes the checks forget what a backup has promised.

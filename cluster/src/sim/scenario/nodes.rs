@@ -234,9 +234,13 @@ impl<'p> Nodes<'p> {
         if let Some((_, leader)) = rules.leaders().last_key_value() {
             self.latest_leader = *leader;
         }
-        match rules.broken() {
-            [] => Ok(()),
-            broken => Err(SimError::Broken(broken.to_vec())),
+        match (rules.broken(), rules.delay()) {
+            ([], None) => Ok(()),
+            ([], Some(delay)) => Err(SimError::Delayed(delay.to_owned())),
+            (broken, delay) => {
+                let found = broken.iter().cloned().chain(delay.map(str::to_owned));
+                Err(SimError::Broken(found.collect()))
+            }
         }
     }
 

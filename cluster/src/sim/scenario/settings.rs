@@ -1,6 +1,6 @@
 //! The settings that a plan gives to the simulated world and to its nodes.
 
-use taranis_archive::checksum::Checksum;
+use taranis_archive::{checksum::Checksum, context::Context as Storage};
 use taranis_runtime::{
     config::{Bytes, Nanos},
     sim::{Delay, DiskFaults, Settings},
@@ -47,8 +47,8 @@ pub(super) fn disk_faults(plan: &Plan, node: usize) -> DiskFaults {
     }
     if plan.has(Feature::Zeros) {
         faults.torn_ppm = 1_000_000;
-    } else if !plan.has_fault(&[Kind::PowerCut, Kind::Remount]) {
-        // Other plans end with a power cut too, and have no frame checksums.
+    } else if plan.has(Feature::BareFrames) && !plan.has_fault(&[Kind::PowerCut, Kind::Remount]) {
+        // The power cut at the end of a run is no reason for frame checksums.
         faults.torn_ppm = 0;
     }
     faults
@@ -56,13 +56,8 @@ pub(super) fn disk_faults(plan: &Plan, node: usize) -> DiskFaults {
 
 /// Returns the checksum for a node's archive, which a disk that tears blocks needs.
 pub(super) fn checksum(plan: &Plan, node: usize) -> Option<Checksum> {
-    if plan.has(Feature::Production) {
-        return configs::production(&configs::members(1), 0)
-            .archive
-            .storage
-            .record_checksum;
-    }
-    (disk_faults(plan, node).torn_ppm > 0).then_some(Checksum::Crc32c)
+    let is_needed = !plan.has(Feature::BareFrames) || disk_faults(plan, node).torn_ppm > 0;
+    Storage::default().record_checksum.filter(|_| is_needed)
 }
 
 /// Returns the list of the first `count` members.

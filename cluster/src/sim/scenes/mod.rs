@@ -120,6 +120,22 @@ const SECOND_NS: u64 = 1_000 * MS;
 /// The offset of the template id in a datagram: after the frame's header and the block length.
 const TEMPLATE_AT: usize = 34;
 
+/// Leaves the settings at their defaults, which sync.
+fn synced(_: &mut NodeSettings) {}
+
+/// Opts out of syncs, so that a power failure loses data and leaves its member impaired.
+fn unsynced(settings: &mut NodeSettings) {
+    settings.archive.storage.file_sync_level = 0;
+}
+
+/// Opts out of frame checksums, so that only a comparison with other members finds damage.
+fn bare_frames(settings: &mut NodeSettings) {
+    settings.archive.storage.record_checksum = None;
+}
+
+/// Both sync levels that recover differently from a power failure.
+const SYNC_LEVELS: [fn(&mut NodeSettings); 2] = [synced, unsynced];
+
 #[track_caller]
 fn assert_contains(text: &str, parts: &[&str]) {
     assert!(parts.iter().all(|it| text.contains(it)), "{text}");

@@ -55,6 +55,10 @@ impl ExtraLoad {
         iter::repeat_n(vec![0xA5; PIECE_LENGTH], self.padding)
     }
 
+    pub(super) const fn padding_length(self) -> usize {
+        self.padding * PIECE_LENGTH
+    }
+
     pub(super) fn read_padding(
         self,
         cluster: &mut Cluster<'_>,

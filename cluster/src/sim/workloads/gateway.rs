@@ -8,6 +8,7 @@ use taranis_runtime::{
     clock::Now,
     config::Nanos,
     cycle::Cycle,
+    mem::Word64,
 };
 use taranis_transport::client::Aeron;
 
@@ -61,11 +62,31 @@ pub(crate) enum Refusal {
     Other(String),
 }
 
+/// Another cluster at a voter's address. A new client belongs to no cluster yet, so it waits until that one is gone.
+#[derive(Clone)]
+struct Impostor {
+    is_there: Word64,
+    /// For how many of the scenario's ticks there has been one.
+    ticks: Word64,
+}
+
+impl Impostor {
+    fn is_there(&self) -> bool {
+        self.is_there.load_relaxed() != 0
+    }
+
+    /// Returns whether a client has failed because only an impostor has answered in time.
+    fn explains(&self, error: &ClusterError) -> bool {
+        matches!(error, ClusterError::OtherCluster { .. }) && self.ticks.load_relaxed() > 0
+    }
+}
+
 /// A scenario's handle to the gateway.
 pub(crate) struct GatewayControl {
     commands: Sender<Command>,
     reports: Receiver<Report>,
     report: Report,
+    impostor: Impostor,
 }
 
 pub(crate) struct Gateway {
@@ -80,6 +101,7 @@ pub(crate) struct Gateway {
     allowed: (u64, usize),
     consumer: Consumer,
     is_paused: bool,
+    impostor: Impostor,
     /// The number of clients so far. Each has an egress stream of its own.
     clients: i32,
     commands: Receiver<Command>,
@@ -91,6 +113,12 @@ impl GatewayControl {
     pub(crate) fn command(&self, command: Command) {
         // Sending fails only if the gateway's process has ended, which is reported as such.
         let _ = self.commands.send(command);
+    }
+
+    /// Says whether another cluster may answer at a voter's address.
+    pub(crate) fn set_impostor(&self, is_there: bool) {
+        self.impostor.is_there.store_relaxed(is_there.into());
+        self.impostor.ticks.fetch_add(is_there.into());
     }
 
     /// Replaces the consumer, and forgets what the former one has reported.
@@ -135,6 +163,10 @@ impl Gateway {
             allowed: (0, 0),
             consumer: Consumer::new(client(&context, 1), Cursor::START),
             is_paused: false,
+            impostor: Impostor {
+                is_there: Word64::alone(0),
+                ticks: Word64::alone(0),
+            },
             clients: 2,
             context,
             commands: commands.1,
@@ -144,6 +176,7 @@ impl Gateway {
         let control = GatewayControl {
             commands: commands.0,
             reports: reports.1,
+            impostor: gateway.impostor.clone(),
             report: Report::default(),
         };
         (gateway, control)
@@ -185,6 +218,9 @@ impl Gateway {
     }
 
     fn poll_client(&mut self, now: Now) -> Result<usize, String> {
+        if self.offered.is_none() && self.impostor.is_there() {
+            return Ok(0);
+        }
         let (report, mut checked) = (&mut self.report, Ok(()));
         let polled = self.client.poll(&self.aeron, now, |event| {
             checked = checked.clone().and_then(|()| report.on_event(event));
@@ -199,6 +235,7 @@ impl Gateway {
                 let is_unknown = matches!(error, ClusterError::Expired) && self.offered.is_none();
                 self.replace_client(!is_unknown).close(now);
             }
+            Err(error) if self.impostor.explains(&error) => self.replace_client(true).close(now),
             Err(error) => return Err(format!("the gateway has failed: {error}")),
         }
         let Some(committed) = self.client.committed() else {
@@ -231,6 +268,7 @@ impl Gateway {
             Some(Err(ClusterError::Superseded)) => self.report.superseded += 1,
             Some(Err(ClusterError::RolledBack { .. } | ClusterError::Expired))
                 if self.may_lose_data => {}
+            Some(Err(error)) if self.impostor.explains(&error) => {}
             Some(Err(error)) => return Err(format!("a former gateway has failed: {error}")),
         }
         self.former.take().into_iter().for_each(|it| it.close(now));
@@ -238,7 +276,8 @@ impl Gateway {
     }
 
     fn poll_consumer(&mut self, now: Now) -> Result<usize, String> {
-        if self.is_paused || self.report.refusal.is_some() {
+        let waits = self.report.fills.is_none() && self.impostor.is_there();
+        if self.is_paused || waits || self.report.refusal.is_some() {
             return Ok(0);
         }
         let (report, mut checked) = (&mut self.report, Ok(()));
@@ -249,7 +288,8 @@ impl Gateway {
                 .and_then(|()| report.on_fill(message, is_first));
         });
         (report.cursor, report.member_id) = (self.consumer.cursor(), self.consumer.member_id());
-        report.refusal = polled.as_ref().err().map(|error| match error {
+        let error = (polled.as_ref().err()).filter(|it| !self.impostor.explains(it));
+        report.refusal = error.map(|error| match error {
             ClusterError::OutputPurged { oldest, .. } => Refusal::Purged(*oldest),
             ClusterError::UnknownCursor { .. } => Refusal::UnknownCursor,
             error => Refusal::Other(error.to_string()),

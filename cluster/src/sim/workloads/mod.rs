@@ -11,3 +11,4 @@ pub(super) mod tally;
 pub(super) mod tally_client;
 pub(super) mod timer_workload;
 mod timer_workload_snapshot;
+mod typed;

@@ -7,7 +7,10 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Aeron;
 
-use crate::client::{ClusterClient, ClusterContext};
+use crate::{
+    client::{ClusterClient, ClusterContext},
+    sim::checks::overload::Load,
+};
 
 /// The flood's message. The services neither answer it nor change their state.
 pub(super) const MESSAGE: [u8; 100] = [b'~'; 100];
@@ -15,23 +18,38 @@ pub(super) const MESSAGE: [u8; 100] = [b'~'; 100];
 const BURST: usize = 10;
 const INTERVAL_NS: i64 = 5_000_000;
 
-/// The time that one message of the flood takes each service, or 0 while there is no flood.
+/// What the clients' messages cost the services.
 #[derive(Clone, Debug)]
-pub(crate) struct Cost(Word64);
+pub(crate) struct Cost {
+    /// The time that one message of the flood takes, or 0 while there is no flood.
+    ns: Word64,
+    /// The number of other messages that leaders have applied.
+    cheap: Word64,
+}
 
 impl Default for Cost {
     fn default() -> Self {
-        Self(Word64::alone(0))
+        Self {
+            ns: Word64::alone(0),
+            cheap: Word64::alone(0),
+        }
     }
 }
 
 impl Cost {
     pub(crate) fn set(&self, ns: i64) {
-        self.0.store_relaxed(ns);
+        self.ns.store_relaxed(ns);
     }
 
     fn get(&self) -> i64 {
-        self.0.load_relaxed()
+        self.ns.load_relaxed()
+    }
+
+    pub(crate) fn load(&self) -> Load {
+        Load {
+            cheap: self.cheap.load_relaxed().cast_unsigned(),
+            cost_ns: self.get().cast_unsigned(),
+        }
     }
 }
 
@@ -52,6 +70,10 @@ impl Spent {
 
     pub(crate) fn on_message(&self) {
         self.ns.fetch_add(self.cost.get());
+    }
+
+    pub(crate) fn on_cheap_message(&self) {
+        self.cost.cheap.fetch_add(1);
     }
 
     pub(crate) fn take_ns(&self) -> i64 {

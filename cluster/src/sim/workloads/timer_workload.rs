@@ -3,7 +3,11 @@
 //! Each task is a timer followed by a message to
 //! the cluster. The wrapper checks that both arrive as expected.
 
-use std::{collections::VecDeque, ops::RangeInclusive};
+use std::{
+    collections::VecDeque,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    ops::RangeInclusive,
+};
 
 use taranis_runtime::{
     idmap::IdMap,
@@ -19,8 +23,9 @@ use super::{
 };
 use crate::{
     service::{
-        ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError, Snapshot,
+        ClientSession, Cluster, ClusteredService, Query, QueryError, Role, ServiceError, Snapshot,
         SnapshotReader, SnapshotWriter,
+        typed::{ServiceTypes, StateHash, service_types},
     },
     sim::plan::{Feature, Plan},
 };
@@ -62,6 +67,7 @@ pub struct TimerWorkload {
     orders: Option<Orders>,
     highest_version: u16,
     spent: Option<Spent>,
+    is_typed: bool,
 }
 
 /// Read-only handles to the counters of a member's timer workload.
@@ -95,6 +101,7 @@ impl TimerWorkload {
             orders: None,
             highest_version: 1,
             spent: None,
+            is_typed: false,
         }
     }
 
@@ -116,6 +123,7 @@ impl TimerWorkload {
             orders: plan.has(Feature::Gateway).then(Orders::default),
             highest_version,
             spent: Some(spent),
+            is_typed: plan.has(Feature::Typed),
             ..self
         }
     }
@@ -140,6 +148,27 @@ impl TimerWorkload {
             self.orders.map(Orders::encode),
         ];
         (ledger.into_iter().chain(self.extra_load.padding())).chain(tally.into_iter().flatten())
+    }
+
+    /// Returns the hash of all that a snapshot holds.
+    pub(super) fn whole_state(&self) -> StateHash {
+        let mut hasher = DefaultHasher::new();
+        let Ledger {
+            begun,
+            done,
+            digest,
+            ..
+        } = self.ledger;
+        (begun, done, digest, self.service.digest()).hash(&mut hasher);
+        (
+            self.tally.map(Tally::encode),
+            self.orders.map(Orders::encode),
+        )
+            .hash(&mut hasher);
+        StateHash {
+            value: hasher.finish(),
+            length: size_of::<Self>() + self.extra_load.padding_length(),
+        }
     }
 
     fn show(&self) {
@@ -179,6 +208,9 @@ impl TimerWorkloadCounters {
 
 impl ClusteredService for TimerWorkload {
     fn on_start(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
+        if self.is_typed {
+            cluster.work_inline();
+        }
         let key = [cluster.cluster_id(), cluster.service_id()].map(i32::to_le_bytes);
         for (type_id, label) in COUNTERS {
             let counter = cluster
@@ -203,6 +235,10 @@ impl ClusteredService for TimerWorkload {
 
     fn digest_version(&self) -> u16 {
         self.service.digest_version()
+    }
+
+    fn types(&self, _version: u16) -> Option<ServiceTypes<'_>> {
+        self.is_typed.then(|| service_types(self))
     }
 
     fn versions(&self) -> RangeInclusive<u16> {
@@ -274,9 +310,13 @@ impl ClusteredService for TimerWorkload {
             self.show();
             return Ok(());
         }
-        if let Some(spent) = self.spent.as_ref().filter(|_| message == overload::MESSAGE) {
-            spent.on_message();
-            return Ok(());
+        match &self.spent {
+            Some(spent) if message == overload::MESSAGE => {
+                spent.on_message();
+                return Ok(());
+            }
+            Some(spent) if cluster.role() == Role::Leader => spent.on_cheap_message(),
+            _ => {}
         }
         if let Some(tally) = self.tally.as_mut().filter(|_| Tally::is_request(message)) {
             return tally.on_session_message(cluster, session, timestamp, message);

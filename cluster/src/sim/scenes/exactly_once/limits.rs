@@ -109,7 +109,7 @@ fn a_leader_that_ignores_the_binding_is_sent_no_request() {
         Fate::Pass
     });
     let client = Puppet::start(&mut stage);
-    expect_refusal(&client, &mut stage, "older release");
+    expect_refusal(&client, &mut stage, "it runs Aeron, or");
     stage.mend_wire();
     replace(&client, &stage, true);
     client.ask(&mut stage, 2, 1);

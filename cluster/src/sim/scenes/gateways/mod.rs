@@ -136,7 +136,11 @@ impl Exchange {
     /// Starts with the default settings, and trades.
     #[track_caller]
     fn traded(count: u64, length: usize) -> Self {
-        let mut exchange = Self::start(|_| {});
+        Self::traded_with(synced, count, length)
+    }
+
+    fn traded_with(set: fn(&mut NodeSettings), count: u64, length: usize) -> Self {
+        let mut exchange = Self::with_settings(set);
         exchange.trade(count, length);
         exchange
     }

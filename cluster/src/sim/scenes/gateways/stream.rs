@@ -90,28 +90,32 @@ fn a_consumer_leaves_a_follower_that_is_killed_or_cut_off_from_the_others() {
 /// repair another's stream if all have lost theirs.
 #[test]
 fn the_output_before_a_snapshot_survives_a_power_failure_of_all_members() {
-    let mut exchange = Exchange::traded(100, 100_000);
-    exchange.stage.settle();
-    exchange.stage.snapshot(&ALL);
-    exchange.stage.run_for(100 * MS);
-    for member in ALL {
-        exchange.stage.cut_power(member);
+    for set in SYNC_LEVELS {
+        let mut exchange = Exchange::traded_with(set, 100, 100_000);
+        exchange.stage.settle();
+        exchange.stage.snapshot(&ALL);
+        exchange.stage.run_for(100 * MS);
+        for member in ALL {
+            exchange.stage.cut_power(member);
+        }
+        exchange.stage.start_all();
+        exchange.assert_whole_everywhere();
     }
-    exchange.stage.start_all();
-    exchange.assert_whole_everywhere();
 }
 
 #[test]
 fn a_member_has_the_whole_stream_after_its_power_failure() {
-    let mut exchange = Exchange::traded(100, 20_000);
-    let member = (exchange.stage.settle() + 1) % 3;
-    exchange.stage.snapshot(&ALL);
-    exchange.stage.run_for(100 * MS);
-    exchange.trade(20, 0);
-    exchange.stage.cut_power(member);
-    exchange.stage.rejoin(member);
-    assert_ne!(exchange.stage.snapshots(member), [0; 0]);
-    exchange.assert_whole_everywhere();
+    for set in SYNC_LEVELS {
+        let mut exchange = Exchange::traded_with(set, 100, 20_000);
+        let member = (exchange.stage.settle() + 1) % 3;
+        exchange.stage.snapshot(&ALL);
+        exchange.stage.run_for(100 * MS);
+        exchange.trade(20, 0);
+        exchange.stage.cut_power(member);
+        exchange.stage.rejoin(member);
+        assert_ne!(exchange.stage.snapshots(member), [0; 0]);
+        exchange.assert_whole_everywhere();
+    }
 }
 
 #[test]

@@ -18,6 +18,8 @@ fn trade_through_faults(start_members: fn(&mut Stage)) -> Report {
         stage.set_client = |it| it.driver.image_liveness_timeout = Nanos(2_000_000_000);
     };
     let mut exchange = Exchange::start_with(prepare, start_members);
+    // Packing begins only after a round in which all members answer.
+    exchange.stage.run_for(100 * MS);
     exchange.begin_burst();
     let killed = exchange.stage.leader().unwrap();
     exchange.stage.kill(killed);

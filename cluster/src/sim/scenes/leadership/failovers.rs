@@ -11,17 +11,24 @@ fn set_links(stage: &mut Stage, member: usize, act: fn(HostId, HostId) -> Act) {
     stage.set_links_from(&[member], &others, act);
 }
 
+fn short_timeouts(settings: &mut NodeSettings) {
+    let cluster = &mut settings.cluster.context;
+    cluster.leader_heartbeat_timeout = Nanos(TIMEOUT_MS * MS);
+    cluster.leader_heartbeat_interval = Nanos(200 * MS);
+    cluster.election_timeout = Nanos(500 * MS);
+    cluster.election_status_interval = Nanos(100 * MS);
+    cluster.snapshots_kept = 0;
+}
+
+fn short_timeouts_unsynced(settings: &mut NodeSettings) {
+    short_timeouts(settings);
+    unsynced(settings);
+}
+
 /// Kills one leader after the other under load, on a network that filters ICMP. Returns the client's waits in milliseconds, sorted.
-fn waits_ms(mut stage: Stage, kills: u64) -> Vec<i64> {
+fn waits_ms(mut stage: Stage, set: fn(&mut NodeSettings), kills: u64) -> Vec<i64> {
     stage.log_channel = "aeron:udp?term-length=1m";
-    stage.set = |settings| {
-        let cluster = &mut settings.cluster.context;
-        cluster.leader_heartbeat_timeout = Nanos(TIMEOUT_MS * MS);
-        cluster.leader_heartbeat_interval = Nanos(200 * MS);
-        cluster.election_timeout = Nanos(500 * MS);
-        cluster.election_status_interval = Nanos(100 * MS);
-        cluster.snapshots_kept = 0;
-    };
+    stage.set = set;
     stage.start_all();
     let wait_ms = |kill| {
         stage.call(1);
@@ -43,7 +50,7 @@ fn waits_ms(mut stage: Stage, kills: u64) -> Vec<i64> {
 
 #[test]
 fn nineteen_of_twenty_failovers_take_at_most_the_timeout_and_fifty_milliseconds() {
-    let waits = waits_ms(Stage::new(1), 20);
+    let waits = waits_ms(Stage::new(1), short_timeouts, 20);
     assert!(waits[18] <= TIMEOUT_MS + 50, "{waits:?}");
     assert!(waits[0] >= TIMEOUT_MS - 50, "{waits:?}");
 }
@@ -123,7 +130,7 @@ fn a_leader_that_answers_keeps_its_role_in_spite_of_refusals() {
 #[test]
 #[ignore = "long"]
 fn nineteen_of_twenty_failovers_meet_that_bound_if_one_datagram_in_a_hundred_is_lost() {
-    let waits = waits_ms(Stage::losing(1, 10_000), 40);
+    let waits = waits_ms(Stage::losing(1, 10_000), short_timeouts, 40);
     assert!(waits[37] <= TIMEOUT_MS + 50, "{waits:?}");
 }
 
@@ -133,15 +140,17 @@ fn nineteen_of_twenty_failovers_meet_that_bound_if_one_datagram_in_a_hundred_is_
 #[test]
 fn a_slow_disk_costs_a_failover_its_writes_and_no_ballot_timeout() {
     const WRITE_MS: i64 = 150;
-    /// The most disk writes in a row that the client waits for: nine in an election, one more for
-    /// the split vote, and two for the client's message.
-    const WRITES: i64 = 12;
-    let stage = Stage::in_world(1, |world| {
-        world.disk.buffered_write = Delay::exactly((WRITE_MS * MS).unsigned_abs());
-        world.disk.direct_write = world.disk.buffered_write;
-    });
-    let waits = waits_ms(stage, 5);
-    assert!(waits[4] <= TIMEOUT_MS + WRITES * WRITE_MS, "{waits:?}");
+    // The most disk writes in a row that the client waits for: nine in an election, one more for the split
+    // vote, and two for the client's message. A member that syncs also writes the copy of each vote.
+    let levels: [fn(&mut NodeSettings); 2] = [short_timeouts, short_timeouts_unsynced];
+    for (set, writes) in levels.into_iter().zip([15, 12]) {
+        let stage = Stage::in_world(1, |world| {
+            world.disk.buffered_write = Delay::exactly((WRITE_MS * MS).unsigned_abs());
+            world.disk.direct_write = world.disk.buffered_write;
+        });
+        let waits = waits_ms(stage, set, 5);
+        assert!(waits[4] <= TIMEOUT_MS + writes * WRITE_MS, "{waits:?}");
+    }
 }
 
 /// A busy client on a follower's machine uses up the refusals that Linux grants to that address.

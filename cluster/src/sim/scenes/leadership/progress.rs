@@ -179,7 +179,11 @@ fn begin_long_snapshot() -> (Stage, usize, Shared) {
     unsent.add(1);
     stage.until("it is applied", |stage| stage.count() == 1);
     stage.request_snapshot().unwrap();
-    trickle(&mut stage, &unsent, SECOND_NS / 2);
+    // The snapshot is written at full speed until the first message after it.
+    for pause_ms in [2, 2, 2, 2, 4, 8, 16, 32, 50, 50] {
+        unsent.add(1);
+        stage.run_for(pause_ms * MS);
+    }
     (stage, leader, unsent)
 }
 

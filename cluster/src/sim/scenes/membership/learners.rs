@@ -30,7 +30,7 @@ fn a_paused_learner_that_awaits_its_promotion_does_not_stall_an_only_voter() {
 /// Returns a cluster whose voters have restarted after a power failure, which took `lost` committed
 /// messages from their logs. Member 3 is a learner that has these and five earlier ones.
 fn after_a_power_failure(voters: &[usize], lost: i64) -> RosterStage {
-    let mut stage = RosterStage::founded(2, voters);
+    let mut stage = RosterStage::founded_with(unsynced, 2, voters);
     stage.write_through(0..MACHINES);
     stage.start(3);
     stage.change(&[Change::AddLearner(member(3))]).unwrap();

@@ -159,14 +159,16 @@ fn a_member_without_its_roster_or_its_votes_returns_as_a_new_incarnation() {
 
 #[test]
 fn a_power_failure_of_all_members_keeps_their_incarnations() {
-    let mut stage = RosterStage::founded(5, &[0, 1, 2]);
-    stage.call(5);
-    let before = stage.roster(0).unwrap();
-    (0..3).for_each(|at| stage.cut_power(at));
-    stage.start_each(0..3);
-    stage.settle(&[0, 1, 2], &[]);
-    let after = stage.roster(0).unwrap();
-    assert!(after.entries == before.entries && after.stamp.term > before.stamp.term);
+    for set in SYNC_LEVELS {
+        let mut stage = RosterStage::founded_with(set, 5, &[0, 1, 2]);
+        stage.call(5);
+        let before = stage.roster(0).unwrap();
+        (0..3).for_each(|at| stage.cut_power(at));
+        stage.start_each(0..3);
+        stage.settle(&[0, 1, 2], &[]);
+        let after = stage.roster(0).unwrap();
+        assert!(after.entries == before.entries && after.stamp.term > before.stamp.term);
+    }
 }
 
 #[test]

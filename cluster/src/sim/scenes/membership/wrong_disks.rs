@@ -5,7 +5,11 @@ use super::*;
 
 /// Returns three voters that have applied five messages, their leader, and the two followers.
 fn serving(seed: u64) -> (RosterStage, usize, [usize; 2]) {
-    let mut stage = RosterStage::founded(seed, &ALL);
+    serving_with(synced, seed)
+}
+
+fn serving_with(set: fn(&mut NodeSettings), seed: u64) -> (RosterStage, usize, [usize; 2]) {
+    let mut stage = RosterStage::founded_with(set, seed, &ALL);
     stage.write_through(0..MACHINES);
     stage.call(5);
     let leader = stage.settle(&ALL, &[]);
@@ -22,17 +26,19 @@ fn run_unmounted(stage: &mut RosterStage, at: usize, ns: u64) {
 
 #[test]
 fn a_voter_that_boots_with_its_old_disk_after_a_power_failure_does_not_block_an_election() {
-    let (mut stage, _, [at, _]) = serving(1);
-    let old = stage.swap_disk(at, Vec::new());
-    stage.start(at);
-    stage.settle(&ALL, &[]);
-    stage.call(5);
-    stage.settle(&ALL, &[]);
-    ALL.into_iter().for_each(|at| stage.cut_power(at));
-    stage.swap_disk(at, old);
-    stage.start_each(ALL);
-    stage.settle(&ALL, &[]);
-    assert_eq!(ALL.map(|at| stage.count(at)), [10; 3]);
+    for set in SYNC_LEVELS {
+        let (mut stage, _, [at, _]) = serving_with(set, 1);
+        let old = stage.swap_disk(at, Vec::new());
+        stage.start(at);
+        stage.settle(&ALL, &[]);
+        stage.call(5);
+        stage.settle(&ALL, &[]);
+        ALL.into_iter().for_each(|at| stage.cut_power(at));
+        stage.swap_disk(at, old);
+        stage.start_each(ALL);
+        stage.settle(&ALL, &[]);
+        assert_eq!(ALL.map(|at| stage.count(at)), [10; 3]);
+    }
 }
 
 #[test]
@@ -91,8 +97,9 @@ fn a_blank_node_joins_a_new_cluster_whether_or_not_an_old_member_goes_on_running
 
 /// Returns a static cluster in which members 0 and 1 have the roster's setting, and member 2 has
 /// lost its disk before it got the setting. Member 2 is stopped.
-fn turning_on(seed: u64) -> RosterStage {
+fn turning_on(set: fn(&mut NodeSettings), seed: u64) -> RosterStage {
     let mut stage = RosterStage::new(seed, &ALL);
+    stage.set = set;
     stage.write_through(0..MACHINES);
     stage.run_static();
     for at in 0..2 {
@@ -106,7 +113,7 @@ fn turning_on(seed: u64) -> RosterStage {
 
 #[test]
 fn a_member_that_loses_its_disk_before_the_first_roster_returns_as_a_learner_first() {
-    let mut stage = turning_on(6);
+    let mut stage = turning_on(synced, 6);
     stage.start(2);
     stage.until("it has a roster", |stage| stage.roster(2).is_some());
     assert!(!stage.roster(2).unwrap().entry(2).unwrap().is_voter);
@@ -116,11 +123,13 @@ fn a_member_that_loses_its_disk_before_the_first_roster_returns_as_a_learner_fir
 
 #[test]
 fn a_blank_member_blocks_no_election_after_a_power_failure_before_the_first_roster() {
-    let mut stage = turning_on(7);
-    (0..2).for_each(|at| stage.cut_power(at));
-    stage.start_each(ALL);
-    let blank = stage.stored_on(2).unwrap();
-    stage.settle(&ALL, &[]);
-    assert!(stage.roster(0).unwrap().names(2, blank.incarnation));
-    assert_eq!(ALL.map(|at| stage.count(at)), [5; 3]);
+    for set in SYNC_LEVELS {
+        let mut stage = turning_on(set, 7);
+        (0..2).for_each(|at| stage.cut_power(at));
+        stage.start_each(ALL);
+        let blank = stage.stored_on(2).unwrap();
+        stage.settle(&ALL, &[]);
+        assert!(stage.roster(0).unwrap().names(2, blank.incarnation));
+        assert_eq!(ALL.map(|at| stage.count(at)), [5; 3]);
+    }
 }

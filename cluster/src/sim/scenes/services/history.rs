@@ -398,24 +398,46 @@ fn a_new_digest_function_is_compared_neither_with_the_record_nor_with_old_member
     }
 }
 
-#[test]
-fn a_build_without_the_active_version_stops_at_its_entry_and_at_a_later_snapshot() {
-    let supporting = |versions| Build {
+fn supporting(versions: RangeInclusive<u16>) -> Build {
+    Build {
         versions,
         ticks: 200,
         ..OLD
-    };
+    }
+}
+
+/// Starts members that support versions 1 and 2, and activates version 2.
+fn activated() -> Scene {
+    let mut scene = Scene::start(3, &supporting(1..=2), |_| {});
+    let activation = scene.cluster.observer.command(activation_toggle(2));
+    assert!(activation.is_some());
+    (0..3).for_each(|member| scene.await_version(member, 2));
+    scene
+}
+
+#[test]
+fn an_old_build_does_not_stand_for_election_after_an_activation() {
+    let mut scene = activated();
+    // The former leader's log is at least as long as any other, so it would win.
+    let [leader, first, second] = scene.roles();
+    scene.cluster.run_for(SECOND_NS / 10);
+    for member in [first, second] {
+        scene.restart(member, &supporting(1..=2));
+    }
+    scene.restart(leader, &supporting(1..=1));
+    scene.await_end(leader, "service version 2 is in force, but this build");
+    scene.await_problem(first, None);
+    assert_eq!(scene.shown(first).map(|it| it.term), Some(1));
+}
+
+#[test]
+fn a_build_without_the_active_version_stops_at_its_entry_and_at_a_later_snapshot() {
     let (old, new) = (supporting(1..=1), supporting(1..=2));
-    let mut scene = Scene::start(3, &new, |_| {});
+    let mut scene = activated();
     let [_, member, _] = scene.roles();
-    assert!(
-        scene
-            .cluster
-            .observer
-            .command(activation_toggle(2))
-            .is_some()
-    );
-    scene.await_version(member, 2);
+    // On a new disk, the member knows nothing of the activation.
+    scene.cluster.kill(member, 0);
+    scene.cluster.wipe(member);
     for _ in ["the entry", "the snapshot"] {
         scene.restart(member, &old);
         scene.await_end(member, "service version 2 is in force at log position");

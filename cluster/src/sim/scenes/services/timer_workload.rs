@@ -37,7 +37,8 @@ fn broken_after_restart(stage: &mut Stage, member: usize) -> Vec<String> {
     stage.settle();
     find_counters(stage, member);
     stage.cluster.observer.look();
-    stage.cluster.observer.rules.broken().to_vec()
+    let rules = &stage.cluster.observer.rules;
+    [rules.broken(), rules.delay().map(str::to_owned).as_slice()].concat()
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Members that lose their page cache after an orderly stop (09 §19.4 D).
+//! Members at sync level 0 that lose their page cache after an orderly stop (09 §19.4 D).
 
 use super::*;
 use crate::storage::node_state::CleanStop;
@@ -23,7 +23,7 @@ pub(super) fn is_whole_after_power_cut(stage: &mut Stage, member: usize) -> bool
 
 #[test]
 fn two_members_that_stopped_cleanly_elect_a_leader_without_the_third() {
-    let (mut stage, _) = Stage::new(1).started();
+    let (mut stage, _) = Stage::with_settings(unsynced).started();
     stage.call(20);
     stage.terminate(0);
     stage.call(20);
@@ -42,7 +42,9 @@ fn two_members_that_stopped_cleanly_elect_a_leader_without_the_third() {
 #[test]
 fn a_clean_stop_counts_for_one_start_only() {
     for seed in 0..4 {
-        let (mut stage, _) = Stage::new(seed).started();
+        let mut stage = Stage::new(seed);
+        stage.set = unsynced;
+        stage.start_all();
         stage.call(5);
         stage.terminate(2);
         record_stop(&mut stage, 2);
@@ -54,7 +56,7 @@ fn a_clean_stop_counts_for_one_start_only() {
 
 #[test]
 fn a_stop_is_not_clean_while_the_log_is_unsynced_or_the_member_is_recovering() {
-    let (mut stage, _) = Stage::new(1).started();
+    let (mut stage, _) = Stage::with_settings(unsynced).started();
     stage.call(5);
     stage.kill(2);
     record_stop(&mut stage, 2);

@@ -238,12 +238,14 @@ fn a_segment_whose_checksum_file_is_lost_is_fetched_again() {
 
 #[test]
 fn after_a_power_failure_of_all_members_each_keeps_what_the_others_need() {
-    let mut scene = Scene::new(5);
-    for member in ALL {
-        scene.stage.cut_power(member);
-        scene.damage_log(member, 5_000 * (member as i64 + 1), GARBAGE);
+    for set in SYNC_LEVELS {
+        let mut scene = Scene::on(Stage::with_settings(set), 5);
+        for member in ALL {
+            scene.stage.cut_power(member);
+            scene.damage_log(member, 5_000 * (member as i64 + 1), GARBAGE);
+        }
+        scene.assert_heals_on_start(ALL);
     }
-    scene.assert_heals_on_start(ALL);
 }
 
 #[test]
@@ -296,7 +298,7 @@ fn a_damaged_end_that_no_other_voter_has_is_saved_and_cut() {
         (8_400, GARBAGE),
         (6_000, FileDamage::Unreadable),
     ] {
-        let mut scene = Scene::new(2);
+        let mut scene = Scene::on(Stage::with_settings(unsynced), 2);
         let (leader, end) = (scene.leader, scene.stage.committed(0));
         let [impaired, killed] = scene.followers;
         scene.pass_seconds(1);

@@ -68,6 +68,24 @@ fn a_member_that_is_killed_just_after_an_install_deletes_its_old_log() {
     assert!((1..=8).any(leaves_all));
 }
 
+/// The archive creates the copy, and names it only when its catalog is written.
+#[test]
+fn a_copy_that_is_given_up_before_the_archive_has_named_it_is_deleted() {
+    let (mut stage, member) = begin_install(1);
+    let seen = stage.count_on_wire(|it| {
+        let is_descriptor = it.bytes.windows(8).any(|text| text == b"snapshot");
+        is_descriptor.into()
+    });
+    stage.step_until("a part is described", |_| seen.get() > 0);
+    let (host, leader) = (stage.host(member), stage.leader().unwrap());
+    stage.simulation.stall_disk(host, 2 * SECOND_NS);
+    stage.run_for(SECOND_NS / 10);
+    stage.kill(leader);
+    stage.run_for(2 * SECOND_NS);
+    stage.rejoin(leader);
+    stage.await_no_leaks(member);
+}
+
 #[test]
 fn a_member_killed_before_an_install_completes_keeps_its_old_log_until_it_is_replaced() {
     let (mut stage, member) = begin_install(1);

@@ -33,7 +33,7 @@ fn a_vote_outlasts_a_lost_write_of_either_file_that_stores_it() {
         let file = stage.read_file(member, &path).unwrap();
         i64::from_le_bytes(*file[24..].first_chunk().unwrap())
     };
-    let mut stage = Stage::with_settings(|it| it.archive.storage.file_sync_level = 1);
+    let mut stage = Stage::new(1);
     stage.start_all();
     for lost in [&path, &data("cluster/node-state.dat.copy")] {
         let leader = stage.settle();

@@ -7,14 +7,6 @@ use super::{
     *,
 };
 
-fn synced(settings: &mut NodeSettings) {
-    settings.archive.storage.file_sync_level = 1;
-}
-
-fn unsynced(settings: &mut NodeSettings) {
-    settings.archive.storage.file_sync_level = 0;
-}
-
 /// Returns a cluster that has answered 20 requests, and whose kernels have written everything back.
 fn written_back(set: fn(&mut NodeSettings)) -> (Stage, usize) {
     let (mut stage, leader) = Stage::with_settings(set).started();
@@ -31,12 +23,7 @@ fn written_back(set: fn(&mut NodeSettings)) -> (Stage, usize) {
 
 #[test]
 fn with_the_default_storage_a_power_failure_of_all_members_loses_nothing() {
-    let (mut stage, _) = written_back(|it| {
-        let dir = it.archive.storage.dir.clone();
-        it.archive.storage = NodeSettings::default().archive.storage;
-        it.archive.storage.dir = dir;
-        it.archive.storage.segment_file_length = Bytes(64 << 10);
-    });
+    let (mut stage, _) = written_back(synced);
     stage.call(20);
     ALL.into_iter().for_each(|it| stage.cut_power(it));
     stage.start_all();

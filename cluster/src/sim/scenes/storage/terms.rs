@@ -5,7 +5,7 @@ use crate::storage::recording_log::layout;
 
 #[test]
 fn a_power_cut_loses_no_recording_log_entry_even_if_nothing_else_is_synced() {
-    let (mut stage, leader) = Stage::new(1).started();
+    let (mut stage, leader) = Stage::with_settings(unsynced).started();
     stage.restart(leader);
     stage.settle();
     for member in ALL {

@@ -41,7 +41,11 @@ fn start_and_read_log_end(stage: &mut Stage, member: usize) -> i64 {
 /// Cuts the power of the member whose index is `after_leader` places after the leader's. Its disk
 /// keeps everything except one sector inside a message.
 fn tear_and_restart(after_leader: usize) {
-    let mut stage = Stage::with_settings(|it| it.integrity.checksums = false);
+    let mut stage = Stage::with_settings(|it| {
+        unsynced(it);
+        bare_frames(it);
+        it.integrity.checksums = false;
+    });
     stage.service = checking;
     stage.write_through(0..=BACKUP);
     let member = (stage.start_all() + after_leader) % 3;

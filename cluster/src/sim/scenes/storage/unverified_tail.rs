@@ -3,10 +3,7 @@
 
 use std::ops::Range;
 
-use taranis_archive::{
-    checksum::Checksum,
-    sums::{PAGE, SECTOR},
-};
+use taranis_archive::sums::{PAGE, SECTOR};
 
 use super::{damage::Scene, *};
 
@@ -15,9 +12,9 @@ const GARBAGE: FileDamage<'static> = FileDamage::Bytes(b"?");
 const BEFORE: i64 = 2;
 const IN_TAIL: i64 = 5;
 
-fn sync(settings: &mut NodeSettings) {
-    let storage = &mut settings.archive.storage;
-    storage.file_sync_level = 1;
+fn unsynced_and_bare(settings: &mut NodeSettings) {
+    unsynced(settings);
+    bare_frames(settings);
 }
 
 fn scene_with(set: fn(&mut NodeSettings)) -> Scene {
@@ -81,7 +78,7 @@ fn wait_for_all_messages(scene: &mut Scene, members: &[usize]) {
 
 #[test]
 fn an_isolated_member_waits_for_a_verified_copy_even_after_another_restart() {
-    let mut scene = scene_with(sync);
+    let mut scene = scene_with(bare_frames);
     let (tail, member) = (append_tail(&mut scene), scene.followers[0]);
     lose_checksums(&mut scene, member, &tail);
     damage_payload(&mut scene, member, &tail, 1);
@@ -96,19 +93,21 @@ fn an_isolated_member_waits_for_a_verified_copy_even_after_another_restart() {
 
 #[test]
 fn members_that_all_lost_their_checksums_outvote_each_damaged_copy() {
-    let mut scene = scene_with(sync);
-    let tail = append_tail(&mut scene);
-    for member in ALL {
-        lose_checksums(&mut scene, member, &tail);
-        damage_payload(&mut scene, member, &tail, 3 * member);
+    for set in [synced, bare_frames] {
+        let mut scene = scene_with(set);
+        let tail = append_tail(&mut scene);
+        for member in ALL {
+            lose_checksums(&mut scene, member, &tail);
+            damage_payload(&mut scene, member, &tail, 3 * member);
+        }
+        scene.assert_heals_on_start(ALL);
     }
-    scene.assert_heals_on_start(ALL);
 }
 
 #[test]
 fn a_majority_resumes_alone_even_if_only_one_of_them_has_the_tail() {
     for has_lagged in [false, true] {
-        let mut scene = scene_with(sync);
+        let mut scene = scene_with(bare_frames);
         let majority = [scene.leader, scene.followers[0]];
         if has_lagged {
             scene.stage.cut_power(majority[1]);
@@ -121,7 +120,7 @@ fn a_majority_resumes_alone_even_if_only_one_of_them_has_the_tail() {
 
 #[test]
 fn two_unverified_copies_that_differ_wait_for_a_third() {
-    let mut scene = scene_with(sync);
+    let mut scene = scene_with(bare_frames);
     let tail = append_unverified_tail(&mut scene);
     damage_payload(&mut scene, 0, &tail, 1);
     scene.stage.start_each([0, 1]);
@@ -132,10 +131,7 @@ fn two_unverified_copies_that_differ_wait_for_a_third() {
 
 #[test]
 fn a_frame_checksum_decides_between_two_unverified_copies() {
-    let mut scene = scene_with(|settings| {
-        sync(settings);
-        settings.archive.storage.record_checksum = Some(Checksum::Crc32c);
-    });
+    let mut scene = scene_with(synced);
     let tail = append_unverified_tail(&mut scene);
     damage_payload(&mut scene, 0, &tail, 1);
     scene.stage.start_each([0, 1]);
@@ -145,7 +141,7 @@ fn a_frame_checksum_decides_between_two_unverified_copies() {
 #[test]
 fn a_damaged_frame_length_does_not_move_the_end_of_the_log() {
     for (is_last, change) in [(true, 64), (true, -32), (false, 64)] {
-        let mut scene = scene_with(sync);
+        let mut scene = scene_with(bare_frames);
         let (tail, member) = (append_unverified_tail(&mut scene), scene.leader);
         let frames = frames(&scene, member, &tail);
         let (position, length) = frames[if is_last { frames.len() - 1 } else { 1 }];
@@ -157,7 +153,7 @@ fn a_damaged_frame_length_does_not_move_the_end_of_the_log() {
 
 #[test]
 fn an_unreadable_page_inside_the_tail_is_repaired_by_a_bare_majority() {
-    let mut scene = scene_with(sync);
+    let mut scene = scene_with(bare_frames);
     let tail = append_unverified_tail(&mut scene);
     scene.damage_log(0, tail.start + 2 * PAGE, FileDamage::Unreadable);
     scene.stage.start_each([0, 1]);
@@ -168,7 +164,7 @@ fn an_unreadable_page_inside_the_tail_is_repaired_by_a_bare_majority() {
 #[test]
 fn a_member_whose_end_is_hidden_by_damage_elects_no_shorter_log() {
     for is_unreadable in [true, false] {
-        let mut scene = scene_with(sync);
+        let mut scene = scene_with(bare_frames);
         let (keeper, [damaged, lagging]) = (scene.leader, scene.followers);
         scene.stage.cut_power(lagging);
         let tail = append_tail(&mut scene);
@@ -190,7 +186,7 @@ fn a_member_whose_end_is_hidden_by_damage_elects_no_shorter_log() {
 #[test]
 fn a_member_with_the_only_copy_of_later_entries_does_not_truncate_at_earlier_damage() {
     for (is_in_first_event, is_in_next_entry) in [(false, false), (true, false), (true, true)] {
-        let mut scene = scene_with(sync);
+        let mut scene = scene_with(bare_frames);
         let (wiped, [damaged, lagging]) = (scene.leader, scene.followers);
         let shared = 0..scene.stage.committed(wiped);
         scene.stage.terminate(lagging);
@@ -226,7 +222,7 @@ fn a_member_with_the_only_copy_of_later_entries_does_not_truncate_at_earlier_dam
 /// The other member is as long and has the first event, but not what follows it.
 #[test]
 fn damage_in_a_terms_first_event_does_not_cost_the_only_sound_copy_of_later_entries() {
-    let mut scene = scene_with(sync);
+    let mut scene = scene_with(bare_frames);
     let (keeper, [damaged, lagging]) = (scene.leader, scene.followers);
     scene.stage.terminate(lagging);
     let tail = append_tail(&mut scene);
@@ -240,7 +236,7 @@ fn damage_in_a_terms_first_event_does_not_cost_the_only_sound_copy_of_later_entr
 #[test]
 fn without_syncs_no_damaged_copy_replaces_the_sound_ones() {
     for damaged in ALL {
-        let mut scene = scene_with(|_| {});
+        let mut scene = scene_with(unsynced_and_bare);
         let tail = append_unverified_tail(&mut scene);
         damage_payload(&mut scene, damaged, &tail, 1);
         scene.assert_heals_on_start(ALL);
@@ -265,7 +261,7 @@ fn silence_does_not_cost_the_last_sound_copy() {
     const QUERY: (u16, u16) = (44, 1057);
     const ANSWER: (u16, u16) = (52, 1058);
     for lost in [QUERY, ANSWER] {
-        let mut scene = scene_with(|_| {});
+        let mut scene = scene_with(unsynced_and_bare);
         let (tail, [keeper, other]) = (append_tail(&mut scene), scene.followers);
         lose_checksums(&mut scene, keeper, &tail);
         for member in [scene.leader, other] {
@@ -282,7 +278,7 @@ fn silence_does_not_cost_the_last_sound_copy() {
 /// The others cannot confirm the damaged tail, so the member must not replay it.
 #[test]
 fn without_syncs_a_tail_that_the_others_have_purged_is_not_used() {
-    let mut scene = scene_with(|_| {});
+    let mut scene = scene_with(unsynced_and_bare);
     let (tail, [member, other]) = (append_tail(&mut scene), scene.followers);
     lose_checksums(&mut scene, member, &tail);
     damage_payload(&mut scene, member, &tail, 1);
@@ -292,14 +288,17 @@ fn without_syncs_a_tail_that_the_others_have_purged_is_not_used() {
 
 #[test]
 fn without_syncs_a_tail_is_copied_again_from_a_leader_that_has_no_checksums() {
-    let mut scene = scene_with(|_| {});
+    let mut scene = scene_with(unsynced_and_bare);
     let (leader, [member, other]) = (scene.leader, scene.followers);
-    scene.stage.set = |it| it.integrity.checksums = false;
+    scene.stage.set = |it| {
+        unsynced_and_bare(it);
+        it.integrity.checksums = false;
+    };
     for unchecked in [other, leader] {
         scene.stage.restart(unchecked);
         scene.leader = scene.stage.settle();
     }
-    scene.stage.set = |_| {};
+    scene.stage.set = unsynced_and_bare;
     let tail = append_tail(&mut scene);
     lose_checksums(&mut scene, member, &tail);
     damage_payload(&mut scene, member, &tail, 1);
@@ -310,7 +309,10 @@ fn without_syncs_a_tail_is_copied_again_from_a_leader_that_has_no_checksums() {
 
 #[test]
 fn without_syncs_a_tail_is_copied_again_from_a_leader_that_ignores_the_comparison_as_java_does() {
-    let mut scene = scene_with(|it| it.cluster.context.rules = Rules::Mixed);
+    let mut scene = scene_with(|it| {
+        unsynced_and_bare(it);
+        it.cluster.context.rules = Rules::Mixed;
+    });
     let (tail, member) = (append_tail(&mut scene), scene.followers[0]);
     lose_checksums(&mut scene, member, &tail);
     damage_payload(&mut scene, member, &tail, 1);

@@ -7,14 +7,13 @@ use super::{
 use crate::{admin::local::Condition, node::metrics_of, storage::recording_log::layout};
 
 fn loaded(name: &str) -> (Stage, FreshDir) {
-    let mut stage = Stage::with_settings(default_storage);
+    let mut stage = Stage::new(1);
     let unpacked = load(&mut stage, name);
     (stage, unpacked)
 }
 
 fn loaded_with_roster(name: &str) -> (RosterStage, FreshDir) {
     let mut stage = RosterStage::new(1, &ALL);
-    stage.set = default_storage;
     let unpacked = load(&mut stage, name);
     (stage, unpacked)
 }

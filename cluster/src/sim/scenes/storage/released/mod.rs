@@ -78,13 +78,6 @@ fn load(stage: &mut SimCluster, name: &str) -> FreshDir {
     unpacked
 }
 
-fn default_storage(settings: &mut NodeSettings) {
-    let defaults = NodeSettings::default().archive.storage;
-    let storage = &mut settings.archive.storage;
-    storage.file_sync_level = defaults.file_sync_level;
-    storage.record_checksum = defaults.record_checksum;
-}
-
 fn start_released() -> RosterStage {
     let unpacked = FreshDir::on_disk("released-cluster");
     kept::unpack(RELEASED, unpacked.path()).unwrap();

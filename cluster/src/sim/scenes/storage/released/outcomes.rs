@@ -24,10 +24,7 @@ fn echoing(counting: Counting) -> Service {
 /// Starts the members, and returns the client's id.
 fn start() -> (Stage, CallerId) {
     let mut stage = Stage::with_service(echoing);
-    stage.set = |settings| {
-        default_storage(settings);
-        settings.membership.mode = Mode::Roster;
-    };
+    stage.set = |settings| settings.membership.mode = Mode::Roster;
     let unpacked = load(&mut stage, "outcomes");
     stage.start_all();
     assert_eq!(stage.count(), REQUESTS);
