@@ -33,10 +33,16 @@ pub struct InMemory<'a> {
     pub value: i64,
 }
 
+/// The number of words that are looked at beyond the last one that has ever changed. They are counters, which are
+/// allocated in ascending order.
+const LOOK_AHEAD: usize = 96;
+
 /// The watched words of one region, each with its last observed value.
 pub(super) struct WatchedWords {
     region: Region,
     words: Vec<(Word64, i64)>,
+    /// The number of words that are looked at.
+    reach: usize,
 }
 
 impl WatchedWords {
@@ -50,6 +56,7 @@ impl WatchedWords {
         Ok(Self {
             region: region.clone(),
             words: watched,
+            reach: LOOK_AHEAD,
         })
     }
 
@@ -61,6 +68,9 @@ impl WatchedWords {
         mut on_change: impl FnMut(u64, i64),
     ) {
         for (index, (word, before)) in self.words.iter_mut().enumerate() {
+            if index >= self.reach {
+                return;
+            }
             // Relaxed: the whole simulation runs on this thread.
             let mut value = word.load_relaxed();
             if value != *before {
@@ -73,6 +83,7 @@ impl WatchedWords {
                     word.store_release(value);
                 }
                 *before = value;
+                self.reach = self.reach.max(index + 1 + LOOK_AHEAD);
                 on_change(index as u64, value);
             }
         }
