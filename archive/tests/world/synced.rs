@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use taranis_archive::{
+    checksum::Checksum,
     codecs::{RecordingSignal, SourceLocation},
     conductor::{ArchiveThreadingMode, inspector::IntegrityCounter},
 };
@@ -284,6 +285,30 @@ fn recovered_without_progress_file(summed: usize) -> World {
     world.progress_file().zero(0, 128).unwrap();
     world.start_archive();
     world
+}
+
+/// A short write ends at a sector, which need not be the end of a page.
+#[test]
+fn a_torn_frame_is_cut_after_a_kill_that_leaves_no_saved_position() {
+    // The sync level, the number of frames after the last checksum, and the number of bytes that are lost.
+    for (level, later, lost) in [(1, 1, 256), (0, 1, 256), (1, 3, 256), (1, 1, 32), (1, 1, 0)] {
+        let world = World::with(Settings::seeded(1), |it| {
+            it.file_sync_level = level;
+            it.record_checksum = Some(Checksum::Crc32c);
+        });
+        let (mut world, mut publication, _) = recording_in(world, 1);
+        world.fill(&mut publication, &[224]);
+        world.run_for(300 * MS);
+        let sums = world.read(&world.archive_file("0-0.sum"));
+        let end = world.record_more(&mut publication, later);
+        world.kill_archive_after(0);
+        world.overwrite("0-0.sum", 0, &sums);
+        world.overwrite("0-0.rec", end as u64 - lost, &vec![0; lost as usize]);
+        world.progress_file().zero(64, 64).unwrap();
+        world.start_archive();
+        let whole = if lost == 0 { end } else { end - 1_024 };
+        assert_eq!(world.stop(), whole, "{level}, {later}, {lost}");
+    }
 }
 
 /// A member resolves the doubt only when it finds a leader, and may restart before that.

@@ -182,9 +182,7 @@ impl Findings<'_> {
         };
         let (position, gaps) = if decision.search == Search::Written {
             // What follows the last entry is of the last run, unless a part of the recording has no entries.
-            let has_checksums = self.checksum.is_some()
-                && !self.evidence.is_of_this_boot()
-                && catalog.coverage(id) == Coverage::Whole;
+            let has_checksums = self.checksum.is_some() && catalog.coverage(id) == Coverage::Whole;
             self.walk_past_damage(disk, recording, from..limit, has_checksums)?
         } else {
             (
