@@ -36,7 +36,8 @@ use crate::{
 needs! {
     struct BackupQueriesNeeds;
     mut: sessions, peers, backups_file, outbox;
-    ref: aeron, context, members, recording, log, now, recording_log, control, election, comparison;
+    ref: aeron, context, members, recording, log, now, recording_log, control, election, comparison,
+        repair_start;
 }
 
 /// The component that answers the requests of members, backup nodes and standby nodes.
@@ -107,7 +108,7 @@ impl Component for BackupQueries {
         match event {
             Event::NodeRequest(request) => {
                 match (member_at(needs.members, request), &request.request_kind) {
-                    (Some(_), RequestKind::Backup { .. }) if needs.comparison.is_unfit() => {}
+                    (Some(_), RequestKind::Backup { .. }) if !needs.vouches_for_snapshots() => {}
                     (Some(member), RequestKind::Backup { up_to, .. }) => {
                         answer_member(member, request.correlation_id, *up_to, needs)?;
                     }
@@ -133,6 +134,11 @@ impl Component for BackupQueries {
 }
 
 impl<'a> BackupQueriesNeeds<'a> {
+    /// Returns whether this member may offer its snapshots. The other one gives up its own for them.
+    fn vouches_for_snapshots(&self) -> bool {
+        !self.comparison.is_unfit() && !self.repair_start.lacks_state()
+    }
+
     fn view(&self) -> BackupView<'a> {
         BackupView {
             aeron: self.aeron,

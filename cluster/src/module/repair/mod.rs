@@ -95,6 +95,10 @@ impl RepairStart {
         self.reads.send(self.link.as_ref()?, of, range, purpose)
     }
 
+    pub(crate) const fn lacks_state(&self) -> bool {
+        self.lacks_state
+    }
+
     /// Notes that the member has no state to start from. Returns whether it can copy one.
     pub(crate) const fn begin_without_state(&mut self) -> bool {
         self.lacks_state = true;
