@@ -105,6 +105,7 @@ impl Plan {
             plan.add_crash_loop(span_ns, &mut rng);
             plan.add_mistakes(&mut rng);
             plan.add_early_faults(&mut rng);
+            plan.add_last_sickness(&mut rng);
         }
         plan.sort_faults();
         plan
@@ -189,6 +190,38 @@ impl Plan {
                 ..fault
             });
         }
+    }
+
+    /// Ends some plans with a sick leader, or a sick follower whose leader dies. Earlier in a plan, the next
+    /// fault usually replaces that member before the cluster has to.
+    fn add_last_sickness(&mut self, rng: &mut Rng) {
+        let (kind, place) = match rng.u8(..60) {
+            0 => (Kind::HungService, 0),
+            1 => (Kind::HungDisk, 0),
+            2 => (Kind::HungService, 1),
+            _ => return,
+        };
+        if self.shape.voters < 3 || kind.obstacle_in(self).is_some() {
+            return;
+        }
+        let timeout_ns = self.heartbeat_timeout_ns();
+        let ends = self.faults.iter().map(|it| it.at_ns + it.lasts_ns);
+        let sickness = Fault {
+            at_ns: ends.max().unwrap_or(0) + timeout_ns,
+            period: Period::Serving,
+            lasts_ns: 3 * timeout_ns,
+            kind,
+            target: Target::FromLeader(place),
+            detail: rng.u16(..),
+            until_served: true,
+        };
+        self.faults.push(sickness);
+        self.faults.extend((place > 0).then_some(Fault {
+            at_ns: sickness.at_ns + 3 * timeout_ns / 2,
+            kind: Kind::Kill,
+            target: Target::FromLeader(0),
+            ..sickness
+        }));
     }
 
     /// Kills most backups again and again, after they have missed some changes of the leader.
