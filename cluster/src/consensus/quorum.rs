@@ -56,7 +56,7 @@ impl Committed {
 
     /// Returns the log position in bytes.
     #[must_use]
-    pub const fn position(self) -> i64 {
+    pub(crate) const fn position(self) -> i64 {
         self.0
     }
 }

@@ -136,7 +136,7 @@ impl Proven<AppendPosition> {
     /// Creates a position report from a term that is on disk and a position that is recorded (spec
     /// 09 §19.4 F).
     #[must_use]
-    pub(crate) const fn append_position(
+    pub const fn append_position(
         term: TermOnDisk,
         recorded: Recorded,
         follower_member_id: i32,
