@@ -29,6 +29,7 @@ macro_rules! plans {
 plans! {
     archive_returns_with_two_logs,
     backup_asks_for_a_lost_history,
+    backup_begins_a_copy_in_a_later_term,
     backup_is_copied_with_a_torn_frame,
     blocking_service_idles_in_a_callback,
     candidate_reaches_one_of_five,

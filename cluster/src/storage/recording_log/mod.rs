@@ -102,7 +102,8 @@ pub struct RecordingLog {
 enum PendingWrite {
     Change(Ticket, Change),
     Whole(Ticket, PlannedHistory),
-    Snapshot,
+    /// A snapshot's entries, with the term history that replaces the former one in the same write.
+    Snapshot(Option<PlannedHistory>),
 }
 
 impl RecordingLog {
@@ -273,7 +274,10 @@ impl RecordingLog {
                         Outcome::TermHistoryChecked(self.term_history.clone()),
                     )
                 }
-                PendingWrite::Snapshot => {
+                PendingWrite::Snapshot(replaced) => {
+                    if let Some(term_history) = replaced {
+                        self.term_history = term_history.completed();
+                    }
                     self.snapshots_under_way = self.snapshots_under_way.saturating_sub(1);
                     continue;
                 }

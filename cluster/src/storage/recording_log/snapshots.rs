@@ -117,7 +117,7 @@ impl RecordingLog {
     pub(crate) fn write_snapshot(&mut self, set: &SnapshotSet) {
         let steps = self.steps_of_snapshot(set);
         self.snapshots_under_way += 1;
-        self.stage(steps, Some(PendingWrite::Snapshot));
+        self.stage(steps, Some(PendingWrite::Snapshot(None)));
     }
 
     /// Returns whether the consensus module's part of this snapshot is valid.
@@ -331,6 +331,7 @@ impl RecordingLog {
         drop(self.steps_of_snapshot(set));
         let steps = vec![self.whole_file()];
         self.snapshots_under_way += 1;
-        self.stage(steps, Some(PendingWrite::Snapshot));
+        let terms = Some(self.planned.clone());
+        self.stage(steps, Some(PendingWrite::Snapshot(terms)));
     }
 }
