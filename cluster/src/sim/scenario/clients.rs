@@ -93,7 +93,7 @@ impl<'p> Clients<'p> {
                 let options = TallyOptions {
                     is_exactly_once: plan.bug != Some(Bug::BlindResends),
                     may_lose_data,
-                    may_meet_other: plan.has_fault(&[Kind::OtherCluster]),
+                    may_meet_other: plan.has_fault(&[Kind::OtherCluster, Kind::ForeignDisk]),
                 };
                 let (agent, control) = TallyClient::new(aeron.clone(), context.clone(), options);
                 builder.add("bidder", Box::new(agent));

@@ -23,7 +23,7 @@ use crate::{
     sim::{
         configs::ip,
         coverage::Branch,
-        plan::{Fault, Kind, Target},
+        plan::{Fault, Feature, Kind, Target},
     },
     storage::member_ids,
 };
@@ -257,7 +257,7 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
         Kind::MissingFiles | Kind::VanishingFiles | Kind::OlderFiles => {
             active.state = State::Mistake(Mistake::begin(scenario, active.fault, node, rng)?);
         }
-        Kind::ForeignDisk => found_alone(&mut scenario.nodes, active),
+        Kind::ForeignDisk => found_alone(scenario, active)?,
         Kind::SlowService => active.state = State::SlowService(0),
         Kind::HungService => {
             nodes.stall_service(node, FOR_GOOD_NS);
@@ -317,13 +317,17 @@ fn take_place(scenario: &mut Scenario<'_>, node: usize, rng: &mut Rng) -> Option
 }
 
 /// Has a voter found another cluster on an empty disk.
-fn found_alone(nodes: &mut Nodes<'_>, active: &mut Active) {
-    let node = active.node;
+fn found_alone(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
+    // A disk with a roster serves alone, and a new client belongs to the first cluster that it reaches.
+    let may_serve = scenario.plan.has(Feature::Roster) || scenario.plan.has(Feature::LateRoster);
+    (!may_serve || scenario.clients.are_affiliated()).then_some(())?;
+    let (nodes, node) = (&mut scenario.nodes, active.node);
     let terms = nodes.cluster.observer.rules.leaders();
     let term = terms.last_key_value().map_or(0, |(term, _)| *term);
     nodes.wipe(node);
     nodes.all[node].disk = Disk::Alone;
     active.state = State::Founding(term + 3, active.began_ns + TERM_NS);
+    Some(())
 }
 
 /// Does what a fault does while it lasts, and returns whether it ends now. `is_over` is whether its time
