@@ -318,9 +318,12 @@ fn take_place(scenario: &mut Scenario<'_>, node: usize, rng: &mut Rng) -> Option
 
 /// Has a voter found another cluster on an empty disk.
 fn found_alone(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
-    // A disk with a roster serves alone, and a new client belongs to the first cluster that it reaches.
-    let may_serve = scenario.plan.has(Feature::Roster) || scenario.plan.has(Feature::LateRoster);
-    (!may_serve || scenario.clients.are_affiliated()).then_some(())?;
+    // A disk with a roster serves alone, and a new client or backup belongs to the first cluster that it reaches.
+    let plan = scenario.plan;
+    let may_serve = plan.has(Feature::Roster) || plan.has(Feature::LateRoster);
+    let is_backup_bound =
+        !plan.has(Feature::Backup) || files::has_identity(&scenario.nodes.cluster, plan.backup());
+    (!may_serve || is_backup_bound && scenario.clients.are_affiliated()).then_some(())?;
     let (nodes, node) = (&mut scenario.nodes, active.node);
     let terms = nodes.cluster.observer.rules.leaders();
     let term = terms.last_key_value().map_or(0, |(term, _)| *term);
