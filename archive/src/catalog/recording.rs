@@ -7,7 +7,7 @@ use taranis_transport::{
 
 use crate::{
     codecs::catalog::RecordingDescriptor,
-    segment::{Geometry, SegmentName},
+    segment::{Geometry, SegmentFiles, SegmentName},
 };
 
 /// The description of a recording. Positions are in bytes, and timestamps in epoch milliseconds.
@@ -217,6 +217,14 @@ impl Recording {
     /// Returns the stream position of the first byte of the segment file that contains `position`.
     pub fn segment_base(&self, position: i64) -> i64 {
         self.geometry.base(self.start_position, position)
+    }
+
+    /// Returns the base position of the last segment file. A segment begins with a term, so a file
+    /// that is named otherwise holds none of the recording's frames.
+    pub(super) fn last_base_among(&self, files: &SegmentFiles) -> Option<i64> {
+        let term_length = i64::from(self.geometry.shape().term_length());
+        let mut bases = files.of(self.id).map(|(base, _)| base);
+        bases.rfind(|base| base % term_length == 0)
     }
 
     /// Returns the name of the segment file that contains `position`.

@@ -93,12 +93,21 @@ fn a_segment_file_that_was_outdated_at_a_recovery_is_sound_when_it_returns() {
 /// Its position would become a stop position with which the catalog cannot be opened again.
 #[test]
 fn a_stray_file_that_is_named_like_a_segment_does_not_end_an_interrupted_recording() {
-    let mut world = World::new(1);
-    let (mut publication, id, _) = world.record();
-    let end = world.publish(&mut publication, [992; 3]);
-    world.until_recorded(id, end);
-    world.kill_archive_after(0);
-    world.put_file("0-4100.rec".as_ref(), &[]);
-    world.start_archive();
-    assert_eq!(world.ask(|it| it.stop_position(id)).unwrap(), end);
+    for (has_checksums, loses_power) in [(false, false), (true, false), (true, true)] {
+        for name in ["0-4100.rec", "0-32.rec", "0-9000004100.rec"] {
+            let storage = |it: &mut Storage| it.file_sync_level = 1;
+            let mut world = World::with(Settings::seeded(1), storage).with_checksums(has_checksums);
+            let (mut publication, id, _) = world.record();
+            let end = world.publish(&mut publication, [992; 3]);
+            world.until_recorded(id, end);
+            world.put_file(name.as_ref(), &[]);
+            if loses_power {
+                world.lose_power();
+            } else {
+                world.kill_archive_after(0);
+                world.start_archive();
+            }
+            assert_eq!(world.ask(|it| it.stop_position(id)).unwrap(), end, "{name}");
+        }
+    }
 }

@@ -141,8 +141,8 @@ impl Findings<'_> {
         let (id, geometry, floor) = (recording.id, &recording.geometry, decision.floor);
         let synced = catalog.synced(id).max(recording.start_position);
         let stop = recording.stop.map(|stop| stop.position);
-        let last = self.files.of(id).next_back();
-        let limit = stop.or_else(|| last.map(|(base, _)| geometry.next_base(base)));
+        let last = recording.last_base_among(self.files);
+        let limit = stop.or_else(|| last.map(|base| geometry.next_base(base)));
         let limit = limit.unwrap_or(floor).max(floor);
         let end = |stop, stored_to, incomplete_from, unstored: Option<_>| CheckedEnd {
             repair: self.repair(recording, stop, unstored.is_some()),

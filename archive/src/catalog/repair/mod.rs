@@ -365,13 +365,10 @@ pub(crate) fn plan(
     evidence: &Evidence,
     rules: Rules,
 ) -> Result<Repair, CatalogError> {
-    // A segment begins with a term, so a file that is named otherwise holds none of the recording's frames.
-    let term_length = i64::from(recording.geometry.shape().term_length());
-    let mut bases = files.of(recording.id).map(|(base, _)| base);
     let facts = Facts {
         geometry: recording.geometry,
         start: recording.start_position,
-        last_base: bases.rfind(|base| base % term_length == 0),
+        last_base: recording.last_base_among(files),
         recorded: evidence.recorded(recording.id, run_tag(recording)),
     };
     let mut repair = Repair {
