@@ -134,7 +134,7 @@ impl Component for BackupQueries {
 }
 
 impl<'a> BackupQueriesNeeds<'a> {
-    /// Returns whether this member may offer its snapshots. The other one gives up its own for them.
+    /// Returns whether this member has reason to believe that its snapshots are sound.
     fn vouches_for_snapshots(&self) -> bool {
         !self.comparison.is_unfit() && !self.repair_start.lacks_state()
     }

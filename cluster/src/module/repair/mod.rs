@@ -106,7 +106,7 @@ impl RepairStart {
     }
 
     /// Invalidates the snapshots that could not be loaded. A member without state keeps them until
-    /// it is offered another, because an operator may have to restore their files.
+    /// it has a copy of another, because an operator may have to restore their files.
     pub(crate) fn on_unloadable(&mut self, snapshots: &[At], log: &mut RecordingLog) {
         if self.lacks_state {
             self.unloadable = snapshots.to_vec();

@@ -29,7 +29,7 @@ const INTERVAL_NS: i64 = 500_000_000;
 pub(super) struct SnapshotRepair {
     /// The positions of the damaged snapshots. They are deleted once replaced.
     losses: Vec<i64>,
-    /// The snapshots that could not be loaded at startup, and stay valid until a member offers one.
+    /// The snapshots that could not be loaded at startup, and stay valid until a copy replaces them.
     unloadable: Vec<At>,
     /// The number of queries so far, which selects the member to ask.
     queries: usize,
@@ -241,13 +241,6 @@ impl SnapshotRepair {
             return Ok(());
         }
         self.offered_ns = Some(needs.now.mono_ns);
-        if !self.unloadable.is_empty() {
-            for at in self.unloadable.drain(..) {
-                needs.recording_log.invalidate_snapshot(at);
-            }
-            // The next offer is taken, once the recording log has been written.
-            return Ok(());
-        }
         // An election waits for the archive to stop copying.
         let is_held = needs.control.has(Activity::Abstaining) && needs.election.is_checking();
         let may_copy = is_held || needs.election.is_closed();
@@ -280,6 +273,10 @@ impl SnapshotRepair {
             Ok(Some(fetched)) => {
                 let (at, parts) = (*at, fetched.parts);
                 if store.publish(needs.recording_log, &SnapshotSet { at, parts }) {
+                    let others = self.unloadable.drain(..);
+                    for other in others.filter(|it| it.log_position != at.log_position) {
+                        needs.recording_log.invalidate_snapshot(other);
+                    }
                     needs.outbox.publish(Event::SnapshotStored);
                     (self.fetch, self.copies) = Default::default();
                 }

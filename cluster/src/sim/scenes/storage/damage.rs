@@ -529,3 +529,22 @@ fn snapshots_that_no_member_could_load_are_used_once_their_files_are_restored() 
     }
     scene.assert_heals_on_start(ALL);
 }
+
+/// The offering member may fail at any time, and then only restored files help.
+#[test]
+fn a_member_keeps_its_unloadable_snapshots_until_it_has_a_copy() {
+    let mut scene = Scene::new(1);
+    scene.purge(&ALL);
+    let member = scene.followers[0];
+    scene.stage.kill(member);
+    scene.damage_snapshots(member);
+    scene.stage.start(member);
+    let until_ns = scene.stage.now_ns() + 8 * SECOND_NS;
+    // It ends in order to restart from the copy.
+    while scene.stage.is_alive(member) {
+        assert!(scene.stage.now_ns() < until_ns, "it has no copy");
+        assert!(!scene.stage.snapshots(member).is_empty());
+        scene.stage.run_for(1_000_000);
+    }
+    scene.assert_heals_on_start([member]);
+}
