@@ -108,6 +108,7 @@ plans! {
     sick_leader_does_not_hear_a_voter,
     sick_leader_lacks_a_link,
     sick_leader_stays,
+    single_member_keeps_a_torn_frame,
     stopping_leader_shows_its_old_term,
     swapped_addresses_mute_a_candidate,
     synced_log_survives_damage_and_power_cuts,
