@@ -63,11 +63,10 @@ pub(crate) enum Refusal {
 }
 
 /// Another cluster at a voter's address. A new client belongs to no cluster yet, so it waits until that one is gone.
-#[derive(Clone)]
 struct Impostor {
     is_there: Word64,
-    /// For how many of the scenario's ticks there has been one.
-    ticks: Word64,
+    /// Until when an attempt to connect that has met one may fail.
+    excuses_until_ns: i64,
 }
 
 impl Impostor {
@@ -76,8 +75,8 @@ impl Impostor {
     }
 
     /// Returns whether a client has failed because only an impostor has answered in time.
-    fn explains(&self, error: &ClusterError) -> bool {
-        matches!(error, ClusterError::OtherCluster { .. }) && self.ticks.load_relaxed() > 0
+    fn explains(&self, error: &ClusterError, now: Now) -> bool {
+        matches!(error, ClusterError::OtherCluster { .. }) && now.mono_ns <= self.excuses_until_ns
     }
 }
 
@@ -86,7 +85,7 @@ pub(crate) struct GatewayControl {
     commands: Sender<Command>,
     reports: Receiver<Report>,
     report: Report,
-    impostor: Impostor,
+    has_impostor: Word64,
 }
 
 pub(crate) struct Gateway {
@@ -117,8 +116,7 @@ impl GatewayControl {
 
     /// Says whether another cluster may answer at a voter's address.
     pub(crate) fn set_impostor(&self, is_there: bool) {
-        self.impostor.is_there.store_relaxed(is_there.into());
-        self.impostor.ticks.fetch_add(is_there.into());
+        self.has_impostor.store_relaxed(is_there.into());
     }
 
     /// Replaces the consumer, and forgets what the former one has reported.
@@ -165,7 +163,7 @@ impl Gateway {
             is_paused: false,
             impostor: Impostor {
                 is_there: Word64::alone(0),
-                ticks: Word64::alone(0),
+                excuses_until_ns: i64::MIN,
             },
             clients: 2,
             context,
@@ -176,7 +174,7 @@ impl Gateway {
         let control = GatewayControl {
             commands: commands.0,
             reports: reports.1,
-            impostor: gateway.impostor.clone(),
+            has_impostor: gateway.impostor.is_there.clone(),
             report: Report::default(),
         };
         (gateway, control)
@@ -218,8 +216,11 @@ impl Gateway {
     }
 
     fn poll_client(&mut self, now: Now) -> Result<usize, String> {
-        if self.offered.is_none() && self.impostor.is_there() {
-            return Ok(0);
+        if self.impostor.is_there() {
+            self.impostor.excuses_until_ns = now.mono_ns + 2 * SESSION_TIMEOUT.0;
+            if self.offered.is_none() {
+                return Ok(0);
+            }
         }
         let (report, mut checked) = (&mut self.report, Ok(()));
         let polled = self.client.poll(&self.aeron, now, |event| {
@@ -235,7 +236,9 @@ impl Gateway {
                 let is_unknown = matches!(error, ClusterError::Expired) && self.offered.is_none();
                 self.replace_client(!is_unknown).close(now);
             }
-            Err(error) if self.impostor.explains(&error) => self.replace_client(true).close(now),
+            Err(error) if self.impostor.explains(&error, now) => {
+                self.replace_client(true).close(now)
+            }
             Err(error) => return Err(format!("the gateway has failed: {error}")),
         }
         let Some(committed) = self.client.committed() else {
@@ -268,7 +271,7 @@ impl Gateway {
             Some(Err(ClusterError::Superseded)) => self.report.superseded += 1,
             Some(Err(ClusterError::RolledBack { .. } | ClusterError::Expired))
                 if self.may_lose_data => {}
-            Some(Err(error)) if self.impostor.explains(&error) => {}
+            Some(Err(error)) if self.impostor.explains(&error, now) => {}
             Some(Err(error)) => return Err(format!("a former gateway has failed: {error}")),
         }
         self.former.take().into_iter().for_each(|it| it.close(now));
@@ -288,7 +291,7 @@ impl Gateway {
                 .and_then(|()| report.on_fill(message, is_first));
         });
         (report.cursor, report.member_id) = (self.consumer.cursor(), self.consumer.member_id());
-        let error = (polled.as_ref().err()).filter(|it| !self.impostor.explains(it));
+        let error = (polled.as_ref().err()).filter(|it| !self.impostor.explains(it, now));
         report.refusal = error.map(|error| match error {
             ClusterError::OutputPurged { oldest, .. } => Refusal::Purged(*oldest),
             ClusterError::UnknownCursor { .. } => Refusal::UnknownCursor,
