@@ -2,13 +2,13 @@
 //! writes").
 
 use taranis_archive::{
-    client::{Replay, Replication, ReplicationOptions},
+    client::Replay,
     codecs::{RecordingSignal, SourceLocation},
 };
 use taranis_runtime::sim::{Delay, Settings};
 use taranis_transport::uri::ChannelUri;
 
-use crate::world::{CHANNEL, CONTROL, CONTROL_STREAM, MS, STREAM, TERM, World};
+use crate::world::{CHANNEL, MS, STREAM, TERM, World, replication_within};
 
 /// The payload length of a 1,024-byte frame. 64 such frames fill a term.
 const MESSAGE: usize = 992;
@@ -352,19 +352,7 @@ fn segments_that_are_being_deleted_are_not_attached() {
 /// The replication would give its empty destination other positions than those that the attachment moves.
 #[test]
 fn a_recording_is_not_replaced_by_a_replication_while_its_segments_are_attached() {
-    let replication = Replication {
-        src_recording_id: 1,
-        dst_recording_id: 0,
-        stop_position: -1,
-        src_control_channel: CONTROL,
-        src_control_stream_id: CONTROL_STREAM,
-        live_destination: "",
-        replication_channel: "aeron:udp?endpoint=10.0.0.1:0",
-    };
-    let options = ReplicationOptions {
-        src_response_channel: CONTROL,
-        ..ReplicationOptions::default()
-    };
+    let (replication, options) = replication_within(1, 0);
     let mut refused = 0;
     for delay_ns in (0..40).map(|it| it * MS / 10) {
         let mut world = World::new(1);

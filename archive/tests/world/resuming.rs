@@ -4,9 +4,7 @@
 use std::ops::Range;
 
 use taranis_archive::{
-    client::{
-        PersistentContext, PersistentError, PersistentSubscription, Replication, ReplicationOptions,
-    },
+    client::{PersistentContext, PersistentError, PersistentSubscription},
     codecs::{RecordingSignal, SourceLocation},
 };
 use taranis_runtime::sim::Fate;
@@ -14,7 +12,7 @@ use taranis_transport::{client::ExclusivePublication, log::Action, uri::ChannelU
 
 use crate::{
     following::context,
-    world::{CHANNEL, CONTROL, MS, STREAM, TERM, World},
+    world::{CHANNEL, CONTROL, MS, STREAM, TERM, World, replication_within},
 };
 
 pub(crate) const LIVE: &str = "aeron:ipc?tether=false|untethered-window-limit-timeout=50ms";
@@ -434,19 +432,7 @@ pub(crate) fn replicate_from(
     src_recording_id: i64,
     dst_recording_id: i64,
 ) -> Result<i64, String> {
-    let replication = Replication {
-        src_recording_id,
-        dst_recording_id,
-        stop_position: -1,
-        src_control_channel: CONTROL,
-        src_control_stream_id: 10,
-        live_destination: "",
-        replication_channel: "aeron:udp?endpoint=10.0.0.1:0",
-    };
-    let options = ReplicationOptions {
-        src_response_channel: CONTROL,
-        ..ReplicationOptions::default()
-    };
+    let (replication, options) = replication_within(src_recording_id, dst_recording_id);
     world.signals.clear();
     let id = world
         .ask(|it| it.replicate_with(&replication, &options))

@@ -1,12 +1,12 @@
 //! Tests that a crash does not take back what a client has learnt about a recording (07 §6.1).
 
 use taranis_archive::{
-    client::{ArchiveError, Incoming, Replication, ReplicationOptions, Session},
+    client::{ArchiveError, Incoming, Session},
     codecs::{RecordingSignal, SourceLocation},
 };
 use taranis_runtime::sim::{Delay, Settings};
 
-use crate::world::{CHANNEL, CONTROL, CONTROL_STREAM, MS, STREAM, TERM, World};
+use crate::world::{CHANNEL, CONTROL, MS, STREAM, TERM, World, replication_within};
 
 /// The duration of each write and sync. A new catalog entry takes three writes.
 const WRITE_NS: u64 = 20 * MS;
@@ -143,19 +143,7 @@ fn a_change_survives_a_crash_once_a_query_has_shown_it() {
 
 #[test]
 fn the_destination_of_a_stopped_replication_survives_a_crash_once_a_signal_has_named_it() {
-    let replication = Replication {
-        src_recording_id: 0,
-        dst_recording_id: -1,
-        stop_position: -1,
-        src_control_channel: CONTROL,
-        src_control_stream_id: CONTROL_STREAM,
-        live_destination: "",
-        replication_channel: "aeron:udp?endpoint=10.0.0.1:0",
-    };
-    let options = ReplicationOptions {
-        src_response_channel: CONTROL,
-        ..ReplicationOptions::default()
-    };
+    let (replication, options) = replication_within(0, -1);
     let mut named = 0;
     for delay_ns in (0..8).map(|it| it * WRITE_NS) {
         let mut world = World::with_slow_disk();

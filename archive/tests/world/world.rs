@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use taranis_archive::{
-    client::{ArchiveError, Incoming, Replay, Session},
+    client::{ArchiveError, Incoming, Replay, Replication, ReplicationOptions, Session},
     codecs::{RecordingSignal, SourceLocation},
     conductor::{
         ArchiveSettings, ArchiveThreadingMode,
@@ -42,6 +42,27 @@ pub(crate) const TERM: i64 = 65_536;
 pub(crate) const CHANNEL: &str = "aeron:ipc?term-length=64k|init-term-id=7|term-id=7|term-offset=0";
 pub(crate) const STREAM: i32 = 1001;
 pub(crate) const CONTROL_STREAM: i32 = 10;
+
+/// Returns a replication from the world's archive to itself.
+pub(crate) fn replication_within(
+    src_recording_id: i64,
+    dst_recording_id: i64,
+) -> (Replication<'static>, ReplicationOptions<'static>) {
+    let replication = Replication {
+        src_recording_id,
+        dst_recording_id,
+        stop_position: -1,
+        src_control_channel: CONTROL,
+        src_control_stream_id: CONTROL_STREAM,
+        live_destination: "",
+        replication_channel: "aeron:udp?endpoint=10.0.0.1:0",
+    };
+    let options = ReplicationOptions {
+        src_response_channel: CONTROL,
+        ..ReplicationOptions::default()
+    };
+    (replication, options)
+}
 
 pub(crate) struct World {
     pub(crate) simulation: Simulation,

@@ -203,7 +203,7 @@ impl ArchiveLink {
         .collect()
     }
 
-    /// Returns whether an abandoned replication has left a recording that nobody knows.
+    /// Returns whether an abandoned replication has left a recording to which nothing refers.
     pub(crate) const fn has_strays(&self) -> bool {
         !self.orders.strays.is_empty()
     }
