@@ -1,8 +1,9 @@
-//! The names of users and groups, and the default Aeron directory of this process's user.
+//! The names of users and groups, who may write a directory, and the default Aeron directory of this process's user.
 
 use std::{
     ffi::CStr,
-    mem,
+    io, mem,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     ptr,
 };
@@ -45,20 +46,71 @@ pub(crate) fn name_of_user(uid: u32) -> String {
 
 /// Returns a group's name, or the id if it has none.
 pub(crate) fn name_of_group(gid: u32) -> String {
-    let mut entry = mem::MaybeUninit::<libc::group>::uninit();
-    let (mut texts, mut found) = (vec![0; ENTRY_BYTES], ptr::null_mut());
-    let (buffer, length) = (texts.as_mut_ptr(), texts.len());
-    // SAFETY: the entry, the buffer and the result pointer outlive the call, and the buffer's
-    // length is passed.
-    let refused =
-        unsafe { libc::getgrgid_r(gid, entry.as_mut_ptr(), buffer, length, &raw mut found) };
-    if refused != 0 || found.is_null() {
-        return gid.to_string();
+    let name = |entry: &libc::group| {
+        // SAFETY: the name in an entry is a C string.
+        let name = unsafe { CStr::from_ptr(entry.gr_name) };
+        name.to_string_lossy().into_owned()
+    };
+    with_group(gid, name).unwrap_or_else(|| gid.to_string())
+}
+
+/// Returns root, this process's user, and the users who may write a directory: its owner and, if its
+/// group may write it, the members that the group's entry lists.
+///
+/// # Errors
+/// Fails if the directory cannot be found.
+pub fn writers_of(directory: &Path) -> io::Result<Vec<u32>> {
+    let metadata = directory.metadata()?;
+    // SAFETY: no memory is passed.
+    let mut users = vec![0, unsafe { libc::geteuid() }, metadata.uid()];
+    if metadata.mode() & libc::S_IWGRP != 0 {
+        users.extend(with_group(metadata.gid(), members).into_iter().flatten());
     }
-    // SAFETY: the call filled the entry that `found` points to. Its name is a C string in `texts`,
-    // which is still alive.
-    let name = unsafe { CStr::from_ptr((*found).gr_name) };
-    name.to_string_lossy().into_owned()
+    Ok(users)
+}
+
+fn members(entry: &libc::group) -> Vec<u32> {
+    // SAFETY: the list ends with a null pointer, and nothing behind that is read.
+    let names = (0..).map(|index| unsafe { entry.gr_mem.add(index).read_unaligned() });
+    let id_of = |name: *mut libc::c_char| {
+        // SAFETY: the name is a C string, and `with_entry` passes valid pointers.
+        let find = |entry, buffer, length, found| unsafe {
+            libc::getpwnam_r(name, entry, buffer, length, found)
+        };
+        with_entry(find, |user: &libc::passwd| user.pw_uid)
+    };
+    names
+        .take_while(|it| !it.is_null())
+        .filter_map(id_of)
+        .collect()
+}
+
+fn with_group<R>(gid: u32, read: impl FnOnce(&libc::group) -> R) -> Option<R> {
+    // SAFETY: `with_entry` passes valid pointers.
+    let find = |entry, buffer, length, found| unsafe {
+        libc::getgrgid_r(gid, entry, buffer, length, found)
+    };
+    with_entry(find, read)
+}
+
+/// Calls a function like `getpwuid_r` with its last four arguments, and reads the entry that it finds.
+fn with_entry<E, R>(
+    find: impl FnOnce(*mut E, *mut libc::c_char, usize, *mut *mut E) -> libc::c_int,
+    read: impl FnOnce(&E) -> R,
+) -> Option<R> {
+    let mut entry = mem::MaybeUninit::<E>::uninit();
+    let (mut texts, mut found) = (vec![0; ENTRY_BYTES], ptr::null_mut());
+    if find(
+        entry.as_mut_ptr(),
+        texts.as_mut_ptr(),
+        ENTRY_BYTES,
+        &raw mut found,
+    ) != 0
+    {
+        return None;
+    }
+    // SAFETY: `found` is null, or the call has filled `entry`, whose strings lie in `texts`.
+    unsafe { found.as_ref() }.map(read)
 }
 
 /// Returns the effective and the supplementary groups of this process.
@@ -75,27 +127,16 @@ pub(crate) fn groups() -> Vec<u32> {
 }
 
 fn find_user(uid: u32) -> Option<String> {
-    let mut entry = mem::MaybeUninit::<libc::passwd>::uninit();
-    let mut texts = vec![0; ENTRY_BYTES];
-    let mut found = ptr::null_mut();
-    // SAFETY: the entry, the buffer and the result pointer outlive the call, and the buffer's
-    // length is passed.
-    let refused = unsafe {
-        libc::getpwuid_r(
-            uid,
-            entry.as_mut_ptr(),
-            texts.as_mut_ptr(),
-            texts.len(),
-            &raw mut found,
-        )
+    // SAFETY: `with_entry` passes valid pointers.
+    let find = |entry, buffer, length, found| unsafe {
+        libc::getpwuid_r(uid, entry, buffer, length, found)
     };
-    if refused != 0 || found.is_null() {
-        return None;
-    }
-    // SAFETY: the call filled the entry that `found` points to. Its name is a C string in `texts`,
-    // which is still alive.
-    let name = unsafe { CStr::from_ptr((*found).pw_name) };
-    name.to_str().ok().map(str::to_owned)
+    let name = |entry: &libc::passwd| {
+        // SAFETY: the name in an entry is a C string.
+        let name = unsafe { CStr::from_ptr(entry.pw_name) };
+        name.to_str().ok().map(str::to_owned)
+    };
+    with_entry(find, name)?
 }
 
 #[cfg(test)]

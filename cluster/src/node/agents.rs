@@ -116,6 +116,8 @@ pub(crate) fn driver(
     if let Some(encryption) = encryption {
         let (encrypted, worker) = driver.with_encryption(encryption)?;
         (driver, key_worker) = (encrypted, Some(worker));
+    } else if environment.network != Network::Simulated {
+        driver = driver.with_local_users_checked();
     }
     if environment.network == Network::OfAnotherProcess {
         environment.network = Network::Own;

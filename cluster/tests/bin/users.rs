@@ -502,3 +502,36 @@ fn a_key_of_root_belongs_to_the_service_and_a_wrong_owner_is_told_to_chown() {
     let printed = host.run(SERVICE, node).1;
     assert!(printed.contains("chown 54321"), "{printed}");
 }
+
+#[test]
+fn a_node_without_keys_serves_only_users_who_may_write_its_directory() {
+    let Some(host) = Host::new("bin-loopback-users") else {
+        return;
+    };
+    let endpoint = format!("127.0.0.1:{}", free_ports(1)[0]);
+    let members = MEMBERS.replacen("127.0.0.1:0", &endpoint, 1);
+    let requests = [
+        format!("auction bid --timeout 2 --endpoints 0={endpoint}"),
+        format!("cluster status --timeout 2 --endpoints {endpoint}"),
+    ];
+    let node = host.start_with(SERVICE, &format!("--set cluster.members={members}"));
+    for line in &requests {
+        for user in [SERVICE, ROOT] {
+            until(line, || host.run(user, line).0.then_some(()));
+        }
+        let (has_succeeded, printed) = host.run(OUTSIDER, line);
+        assert!(!has_succeeded, "{printed}");
+    }
+    let errors = host.run(ROOT, "errors --aeron-dir state/driver").1;
+    assert!(
+        errors.contains("datagrams of user 54323 are refused"),
+        "{errors}"
+    );
+    host.shut_down(SERVICE, node);
+
+    let open = format!("--set cluster.members={members} --set encryption.mode=off");
+    let _node = host.start_with(SERVICE, &open);
+    until("anybody is served", || {
+        host.run(OUTSIDER, &requests[0]).0.then_some(())
+    });
+}

@@ -49,6 +49,7 @@ pub use probes::{
     process_watch::ProcessWatch,
     route::{interface_mtu, route_mtu},
     socket_buffers::granted_buffers,
+    socket_owner::SocketOwners,
     statx::creation_time_ns,
 };
 pub use queues::{IoQueues, Wake};

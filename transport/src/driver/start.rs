@@ -33,7 +33,7 @@ use super::{
     },
     context::DriverSettings,
     delegates::{FromReceiver, FromSender, Queues, ToReceiver, ToSender, queues},
-    encryption::{Encryption, EncryptionMode, KeyWorker, Links},
+    encryption::{Encryption, EncryptionMode, KeyWorker, Links, LocalUsers, PlainTrafficChoice},
     event_log::EventLog,
     network_counters::{ReceiverSystem, SenderSystem},
     receiver::Receiver,
@@ -164,6 +164,16 @@ impl MediaDriver {
                  {error}"
             ),
         }
+        self
+    }
+
+    /// Makes a driver without encryption, if it gets confined to loopback, exchange datagrams only with the
+    /// users who may write its directory. That needs real sockets.
+    #[must_use]
+    pub fn with_local_users_checked(mut self) -> Self {
+        let choice = PlainTrafficChoice::of(&self.conductor);
+        self.sender.users = LocalUsers::of(self.directory.clone(), choice.clone());
+        self.receiver.users = LocalUsers::of(self.directory.clone(), choice);
         self
     }
 

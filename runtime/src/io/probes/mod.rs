@@ -8,4 +8,5 @@ pub(super) mod page_cache;
 pub(super) mod process_watch;
 pub(super) mod route;
 pub(super) mod socket_buffers;
+pub(super) mod socket_owner;
 pub(super) mod statx;

@@ -46,6 +46,7 @@ pub(crate) use self::{
     binding::{Binding, Peer},
     links::Links,
     outlet::{Opened, Outlet},
+    plain::LocalUsers,
     reports::{Counters, LinkCounts, Report},
     sockets::{Addresses, Protection},
     wire::{MTU_MAX, RUN_BYTES_MAX},

@@ -11,6 +11,7 @@ use super::{
     binding::{Binding, Peer},
     handshakes::initiations::Demand,
     links::Links,
+    plain::LocalUsers,
 };
 use crate::log::Origin;
 
@@ -33,6 +34,7 @@ pub(crate) struct Outlet<'a> {
     /// The only peer for which the frames that are sent now may be sealed. A multicast receiver
     /// needs it to find the link.
     recipient: Binding,
+    users: Option<&'a mut LocalUsers>,
 }
 
 impl<'a> Outlet<'a> {
@@ -42,7 +44,20 @@ impl<'a> Outlet<'a> {
             net,
             links,
             recipient: Binding::default(),
+            users: None,
         }
+    }
+
+    /// Lets `users` decide who [may be sent messages](Self::may_reach).
+    #[inline]
+    pub(crate) const fn checked_by(mut self, users: &'a mut LocalUsers) -> Self {
+        self.users = Some(users);
+        self
+    }
+
+    #[inline]
+    pub(crate) fn may_reach(&mut self, socket: Socket, peer: SocketAddr, now_ns: i64) -> bool {
+        (self.users.as_mut()).is_none_or(|it| it.may_reach(socket, peer, now_ns))
     }
 
     /// Makes the outlet seal only for the peer to which a stream is bound.

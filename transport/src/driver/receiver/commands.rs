@@ -171,7 +171,10 @@ impl Receiver {
             Some(ReceiveControl::Group(group)) => Some(group),
             Some(ReceiveControl::Explicit(_)) | None => None,
         };
-        let addresses = Addresses::of(&seed.socket, group);
+        let (addresses, local) = (
+            Addresses::of(&seed.socket, group),
+            seed.socket.local_address(),
+        );
         match Socket::adopt(cycle.net, seed.socket, Interest::Receive) {
             Ok(socket) => {
                 let mut destination =
@@ -182,6 +185,7 @@ impl Receiver {
                 let now_ns = cycle.now.mono_ns;
                 if let Some(old) = endpoint.destinations.remove(registration_id) {
                     self.by_socket.remove(&old.socket);
+                    self.users.remove_socket(old.socket);
                     if let Some(links) = &mut self.links {
                         links.remove_socket(old.socket);
                     }
@@ -193,6 +197,7 @@ impl Receiver {
                 let net = &mut Outlet::new(cycle.net, self.links.as_deref_mut());
                 endpoint.add_destination(net, destination, now_ns);
                 self.by_socket.insert(socket, id);
+                self.users.add_socket(socket, local);
                 self.endpoint_agenda.wake(id.0);
                 self.change_images(id, |image| {
                     image.add_destination(registration_id, control, now_ns)
@@ -240,6 +245,7 @@ impl Receiver {
     ) {
         let release = |one: Destination| {
             self.by_socket.remove(&one.socket);
+            self.users.remove_socket(one.socket);
             if let Some(links) = &mut self.links {
                 links.remove_socket(one.socket);
             }

@@ -36,7 +36,8 @@ impl Receiver {
         let (mut links, mut scratch) = (self.links.take(), mem::take(&mut self.opened));
         let mut net = Outlet::new(cycle.net, links.as_deref_mut());
         for (run, arrived_ns) in completions::timed_runs(cycle.mail) {
-            let mut left = Some(run);
+            let mut left = (self.users.admits(run.socket, run.from, now_ns)).then_some(run);
+            received += usize::from(left.is_none());
             while let Some(run) = left {
                 let (taken, opened) = net.open(run, &mut scratch);
                 left = run.behind(taken);
@@ -54,6 +55,11 @@ impl Receiver {
             }
         }
         (self.links, self.opened, self.stamped) = (links, scratch, stamped);
+        if let Some(text) = self.users.take_report()
+            && self.queues.outbox.has_room_for_more()
+        {
+            self.queues.outbox.push(FromReceiver::Problem(text));
+        }
         self.system.bytes_received.add(bytes as i64);
         if mem::take(&mut self.has_new_data) {
             wake_listeners(WakerRegistry::of(cycle));

@@ -49,7 +49,7 @@ use self::{connections::ControlSender, endpoint::Endpoint, image::Image};
 use super::{
     agenda::{Agenda, Next},
     delegates::{FromReceiver, Queues, ReceiveEndpointId, ToReceiver},
-    encryption::{Links, Outlet},
+    encryption::{Links, LocalUsers, Outlet},
     network_counters::ReceiverSystem,
     notifications::Notifications,
     send_failures::SendFailures,
@@ -82,6 +82,7 @@ pub struct Receiver {
     pub(super) tap: Tap,
     /// The agent's encryption, if the driver has it, and the buffer into which it opens datagrams.
     pub(super) links: Option<Box<Links>>,
+    pub(super) users: LocalUsers,
     pub(super) opened: Vec<u8>,
     /// Whether an image has received data since the waiting clients were last woken.
     has_new_data: bool,
@@ -124,6 +125,7 @@ impl Receiver {
             rounds,
             tap: Tap::default(),
             links: None,
+            users: LocalUsers::default(),
             opened: Vec::new(),
             has_new_data: false,
             arrivals: None,
@@ -283,7 +285,7 @@ impl Agent for Receiver {
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         self.stall.start(cycle.now.mono_ns);
-        Ok(())
+        self.users.start()
     }
 
     fn has_work(&mut self, probe: Probe) -> bool {

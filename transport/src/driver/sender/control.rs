@@ -44,7 +44,9 @@ impl Sender {
         let mut net = Outlet::new(cycle.net, links.as_deref_mut());
         let mut received = 0;
         for run in completions::runs(cycle.mail) {
-            let mut left = Some(run);
+            let mut left =
+                (self.users.admits(run.socket, run.from, cycle.now.mono_ns)).then_some(run);
+            received += usize::from(left.is_none());
             while let Some(run) = left {
                 let (taken, opened) = net.open(run, &mut scratch);
                 left = run.behind(taken);
@@ -59,6 +61,11 @@ impl Sender {
             }
         }
         (self.links, self.opened) = (links, scratch);
+        if let Some(text) = self.users.take_report()
+            && self.queues.outbox.has_room_for_more()
+        {
+            self.queues.outbox.push(FromSender::Problem(text));
+        }
         received
     }
 

@@ -171,10 +171,20 @@ impl Endpoint {
         mut on_ticket: impl FnMut(Ticket),
     ) -> Result<usize, Full> {
         let socket = self.socket;
-        if let Targets::Many(destinations) = &self.targets {
-            net.reserve(socket, (span, segment), destinations.list.len())?;
-        }
+        let target = match &self.targets {
+            Targets::One { address, .. } => Some(*address),
+            Targets::Many(destinations) => {
+                net.reserve(socket, (span, segment), destinations.list.len())?;
+                None
+            }
+        };
         self.each(audience, now_ns, net.remaining(), |to| {
+            if to
+                .or(target)
+                .is_some_and(|it| !net.may_reach(socket, it, now_ns))
+            {
+                return Ok(false);
+            }
             let ticket = net.send_run(socket, (span, segment), to)?;
             Ok(ticket.map(&mut on_ticket).is_some())
         })
@@ -198,7 +208,7 @@ impl Endpoint {
 
     /// Calls `send` for every recipient, or for none if the send queue lacks room for all of them.
     /// `send` returns whether it has queued a send, which it does not for a recipient without a
-    /// link.
+    /// link, or of another user.
     fn each(
         &mut self,
         audience: Audience,

@@ -49,7 +49,7 @@ use super::{
     delegates::{
         FromSender, Queues, SendEndpointId, SendEndpointSeed, SendTarget, SenderSeed, ToSender,
     },
-    encryption::{Addresses, Links, Outlet},
+    encryption::{Addresses, Links, LocalUsers, Outlet},
     network_counters::SenderSystem,
     notifications::Notifications,
     send_failures::SendFailures,
@@ -95,6 +95,7 @@ pub struct Sender {
     pub(super) tap: Tap,
     /// The agent's encryption, if the driver has it, and the buffer into which it opens datagrams.
     pub(super) links: Option<Box<Links>>,
+    pub(super) users: LocalUsers,
     pub(super) opened: Vec<u8>,
 }
 
@@ -133,6 +134,7 @@ impl Sender {
             idle_heartbeat_ns: HEARTBEAT_INTERVAL_NS,
             tap: Tap::default(),
             links: None,
+            users: LocalUsers::default(),
             opened: Vec::new(),
         }
     }
@@ -303,7 +305,7 @@ impl Sender {
             SendTarget::One { address, .. } => Some(address),
             SendTarget::Manual | SendTarget::Dynamic => None,
         };
-        let addresses = Addresses::of(&seed.socket, to);
+        let (addresses, local) = (Addresses::of(&seed.socket, to), seed.socket.local_address());
         match Socket::adopt(cycle.net, seed.socket, Interest::Receive) {
             Ok(socket) => {
                 let ids = (seed.id, socket);
@@ -311,6 +313,7 @@ impl Sender {
                 let mut endpoint = Endpoint::new(ids, seed.target, group, count, cycle.now.mono_ns);
                 if let Some(old) = self.endpoints.remove(seed.id.0) {
                     self.by_socket.remove(&old.socket);
+                    self.users.remove_socket(old.socket);
                     if let Some(links) = &mut self.links {
                         links.remove_socket(old.socket);
                     }
@@ -324,6 +327,7 @@ impl Sender {
                 }
                 self.endpoints.insert(seed.id.0, endpoint);
                 self.by_socket.insert(socket, seed.id);
+                self.users.add_socket(socket, local);
             }
             Err(full) => self
                 .queues
@@ -428,7 +432,7 @@ impl Sender {
                     self.sends_in_flight.insert(ticket_key(ticket), in_flight);
                 };
                 let mut out = StreamOutput {
-                    net: Outlet::new(net, self.links.as_deref_mut()),
+                    net: Outlet::new(net, self.links.as_deref_mut()).checked_by(&mut self.users),
                     flights: &mut track,
                     system: &self.system,
                     epoch_ns: now.epoch_ns,
@@ -491,6 +495,7 @@ impl Sender {
             let is_over = endpoint.is_closing && endpoint.streams == 0;
             if is_over {
                 self.by_socket.remove(&endpoint.socket);
+                self.users.remove_socket(endpoint.socket);
                 if let Some(links) = &mut self.links {
                     links.remove_socket(endpoint.socket);
                 }
@@ -514,7 +519,7 @@ impl Agent for Sender {
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         self.stall.start(cycle.now.mono_ns);
-        Ok(())
+        self.users.start()
     }
 
     fn has_work(&mut self, probe: Probe) -> bool {

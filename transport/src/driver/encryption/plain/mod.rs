@@ -1,7 +1,10 @@
 //! Where a driver without encryption may carry plain traffic (spec 03 §11.10).
 
+mod local_users;
+
 use std::sync::{Arc, OnceLock};
 
+pub(crate) use self::local_users::LocalUsers;
 use crate::driver::DriverConductor;
 
 /// Where a driver without encryption may carry traffic. Clients may send credentials in either case.
@@ -10,7 +13,8 @@ use crate::driver::DriverConductor;
 /// send no credentials to other machines through it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlainTraffic {
-    /// The driver binds only loopback addresses, and refuses every channel that needs another.
+    /// The driver binds only loopback addresses, and refuses every channel that needs another. It may also
+    /// [keep other users out](crate::driver::MediaDriver::with_local_users_checked).
     Loopback,
     /// The user has turned encryption off.
     Anywhere,
