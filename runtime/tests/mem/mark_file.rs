@@ -140,13 +140,21 @@ fn a_file_is_taken_over_when_its_timestamp_is_old_or_its_owner_ended() {
         }
     );
     let second = activate(OWNER.start_ms + TIMEOUT_MS).unwrap();
-    assert_eq!(i64_at(&region, 16), i64::MAX, "while it is being activated");
+    assert_eq!(
+        i64_at(&region, 16),
+        i64::MAX - 1,
+        "while it is being activated"
+    );
     assert_eq!(
         i32_at(&region, 8),
         Kind::Archive.version(),
         "the version stays"
     );
     assert_eq!(i64_at(&region, 32), 42);
+    // Only the holder of the directory's lock gets here, so an earlier holder has been interrupted.
+    activate(OWNER.start_ms + TIMEOUT_MS).unwrap();
+    // Aeron takes no lock.
+    region.word64(16).unwrap().store_release(i64::MAX);
     assert!(matches!(
         activate(OWNER.start_ms + TIMEOUT_MS),
         Err(MarkFileError::Active { pid: 42, .. })
@@ -226,7 +234,7 @@ fn the_old_form_has_its_block_at_0() {
     let now_ms = 77 + TIMEOUT_MS;
     let mark = MarkFile::activate(region.clone(), Kind::Cluster, activation(now_ms, None)).unwrap();
     assert!(mark.is_legacy());
-    assert_eq!(i64_at(&region, 8), i64::MAX);
+    assert_eq!(i64_at(&region, 8), i64::MAX - 1);
 }
 
 #[test]

@@ -95,7 +95,7 @@ impl Image {
     }
 
     /// Returns the position up to which the image is consumed, or its final position if it is
-    /// closed.
+    /// closed. It may lie inside a fragmented message, so resume from a message's `header.position`.
     #[inline]
     pub fn position(&self) -> i64 {
         self.info.position()
@@ -232,7 +232,8 @@ impl Image {
     }
 
     /// Passes one block of complete frames, including their headers, to the handler
-    /// [in place](Image#reading-in-place), and advances past it. Returns the block's length in bytes.
+    /// [in place](Image#reading-in-place), and advances past it. Returns the block's length in bytes,
+    /// which exceeds `limit_bytes` only if the block is a single frame.
     #[inline]
     pub fn block_poll(&mut self, limit_bytes: usize, handler: impl FnOnce(&Block<'_>)) -> usize {
         self.reader.block_poll(limit_bytes, handler)
@@ -387,7 +388,7 @@ impl ImageInfo {
     }
 
     /// Returns the position up to which the image is consumed, or its final position if it is
-    /// closed.
+    /// closed. It may lie inside a fragmented message, so resume from a message's `header.position`.
     #[inline]
     pub fn position(&self) -> i64 {
         self.0.position.load_acquire()

@@ -95,8 +95,8 @@ impl Subscription {
     }
 
     /// Reads at most `fragment_limit` fragments across all images and passes complete messages to
-    /// the handler. Each call starts with the next image, in round-robin order. Returns the number
-    /// of fragments read.
+    /// the handler. Each call starts after the first image that the previous one has read from, so
+    /// busy images take turns. Returns the number of fragments read.
     ///
     /// Each message is a copy, which cannot change while the handler has it.
     #[inline]
@@ -146,7 +146,7 @@ impl Subscription {
     }
 
     /// Passes one block of complete frames from each image to the handler
-    /// [in place](Image#reading-in-place), each at most `limit_bytes` long.
+    /// [in place](Image#reading-in-place), each at most `limit_bytes` or one frame long.
     /// Returns their total length in bytes.
     #[inline]
     pub fn block_poll(&mut self, limit_bytes: usize, mut handler: impl FnMut(&Block<'_>)) -> usize {
@@ -315,14 +315,17 @@ impl Subscription {
         } else {
             0
         };
-        self.first = first + 1;
         let (later, sooner) = self.images.split_at_mut(first);
         let mut taken = 0;
-        for image in sooner.iter_mut().chain(later) {
+        for (index, image) in (first..).zip(sooner).chain((0..).zip(later)) {
             if taken >= limit {
                 break;
             }
-            taken += poll(image, limit - taken);
+            let read = poll(image, limit - taken);
+            if taken == 0 && read > 0 {
+                self.first = index + 1;
+            }
+            taken += read;
         }
         taken
     }

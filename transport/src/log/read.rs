@@ -192,13 +192,16 @@ impl Reader {
         progress.count
     }
 
-    /// Passes one block of complete frames, at most `limit` bytes long, to the handler (see
-    /// [`Reader::block`]). Advances past the block even if the handler panics, and returns its
+    /// Passes one block of complete frames, at most `limit` bytes or one frame long, to the handler
+    /// (see [`Reader::block`]). Advances past the block even if the handler panics, and returns its
     /// length.
     #[inline]
     pub fn block_poll(&mut self, limit: usize, handler: impl FnOnce(&Block<'_>)) -> usize {
         let mut progress = Progress::new(self, i64::MAX);
         let position = progress.begin;
+        let Frames { term, offset, .. } = progress.frames;
+        let first = term.committed(offset).filter(|_| limit > 0);
+        let limit = first.map_or(0, |length| limit.max(aligned(length) as usize));
         let Some(block) = Block::scan(&self.terms, &self.closed, position, position, limit) else {
             return 0;
         };

@@ -45,6 +45,8 @@ pub struct Sample {
     pub life: Life,
     /// The counters, ordered by id.
     pub counters: Vec<Reading>,
+    /// The number of counters for which the driver has room.
+    pub counters_max: usize,
 }
 
 impl Sample {

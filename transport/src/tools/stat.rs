@@ -84,6 +84,7 @@ impl Stat {
             start_ms: self.cnc.start_epoch_ms(),
             life: self.life(now),
             counters: self.counters.iter().map(|it| Reading::of(&it)).collect(),
+            counters_max: self.counters.max_counter_id() as usize + 1,
         }
     }
 

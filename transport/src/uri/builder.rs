@@ -4,7 +4,7 @@ use super::error::UriError;
 use super::grammar::{ChannelUri, Media};
 use super::keys;
 use super::params::{ControlMode, Inferable, ResponseCorrelation, SessionId, TimestampOffset};
-use super::publication::{PublicationDefaults, PublicationParams, TaggedPublication};
+use super::publication::{PublicationDefaults, PublicationParams};
 use super::quantity::{format_duration_ns, format_size};
 use crate::frame::limits::TERM_MAX_LENGTH;
 
@@ -181,14 +181,11 @@ fn check_values(channel: &ChannelUri) -> Result<(), UriError> {
         ipc_mtu_length: LEAST_MTU_LENGTH,
         ..PublicationDefaults::default()
     };
-    let tagged = |_| {
-        Some(TaggedPublication {
-            session_id: 0,
-            mtu_length: LEAST_MTU_LENGTH,
-            term_length: TERM_MAX_LENGTH,
-        })
-    };
-    PublicationParams::evaluate(channel, &lenient, tagged)?;
+    // So is the publication whose tag the session id may be.
+    channel.session_id()?;
+    let mut untagged = channel.clone();
+    untagged.remove(keys::SESSION_ID);
+    PublicationParams::evaluate(&untagged, &lenient, |_| None)?;
     channel.channel_tag()?;
     for key in [keys::RELIABLE, keys::TETHER, keys::REJOIN, keys::ATS] {
         channel.bool(key)?;

@@ -67,6 +67,18 @@ pub enum UriError {
         /// The rejected tag.
         value: String,
     },
+    /// A parameter contradicts the request, or the publication that `session-id=tag:N` refers to.
+    #[error("{key}={value} does not match {source_name}: expected {expected}")]
+    Mismatch {
+        /// The parameter key.
+        key: &'static str,
+        /// The rejected value.
+        value: i32,
+        /// What the parameter must agree with.
+        source_name: &'static str,
+        /// The only value that is allowed.
+        expected: i32,
+    },
     /// The entity tag is not a decimal number, or is −1.
     #[error("Entity tag invalid: {value}: expected a decimal number other than -1")]
     EntityTag {
@@ -379,6 +391,7 @@ impl UriError {
             | Self::Unwritable { .. }
             | Self::InvalidChannel { .. }
             | Self::DestinationKey { .. }
+            | Self::Mismatch { .. }
             | Self::ChannelTag { .. } => 1,
             Self::Unresolved { .. } => 9,
             _ => 11,

@@ -52,6 +52,7 @@ pub use publication::{
     InitialPosition, PublicationDefaults, PublicationParams, Setting, TaggedPublication,
     UntetheredTimeouts,
 };
+pub(crate) use rules::check_stream_id;
 pub use rules::{
     check_destination, check_original_publication, check_publication, check_security,
     check_send_destination, check_subscription,

@@ -35,11 +35,10 @@ pub fn response_channel(named: &ChannelUri) -> Result<ChannelUri, UriError> {
             | keys::TERM_LENGTH
             | keys::MTU
             | keys::TTL
-            | keys::FC
             | keys::SO_SNDBUF
             | keys::SO_RCVBUF
             | keys::CHANNEL_SND_TS_OFFSET => true,
-            keys::INTERFACE => named.has_multicast_endpoint(),
+            keys::INTERFACE | keys::FC => named.has_multicast_endpoint(),
             // A tag would name a publication of the server.
             keys::SESSION_ID => value.parse::<i32>().is_ok(),
             keys::SPARSE => value == "true",

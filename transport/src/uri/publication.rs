@@ -5,6 +5,7 @@ use super::error::UriError;
 use super::grammar::ChannelUri;
 use super::keys;
 use super::params::{ResponseCorrelation, SessionId};
+use super::rules::check_equal;
 use crate::frame::limits::{
     DEFAULT_IPC_MTU_LENGTH, DEFAULT_MTU_LENGTH, FRAME_ALIGNMENT, MAX_RESEND_MAX,
     MAX_UDP_PAYLOAD_LENGTH, TERM_MAX_LENGTH, TERM_MIN_LENGTH, max_message_length,
@@ -215,6 +216,11 @@ impl PublicationParams {
         let term_length = Setting::of(term_length(uri)?, term_default);
         let max_resend = max_resend(uri)?;
         let mtu_length = Setting::of(mtu_length(uri)?, mtu_default);
+        if matches!(uri.session_id()?, Some(SessionId::Tag(_))) {
+            let tag = "session-id tag value";
+            check_equal(keys::TERM_LENGTH, term_length.value, (tag, term_default))?;
+            check_equal(keys::MTU, mtu_length.value, (tag, mtu_default))?;
+        }
         check_mtu_against_message(mtu_length.value, term_length.value)?;
         let window_default = uri.by_media(defaults.window_length, defaults.ipc_window_length);
         let window_length =
@@ -336,7 +342,10 @@ fn window_length(
     }
 }
 
-fn position(uri: &ChannelUri, term_length: i32) -> Result<Option<InitialPosition>, UriError> {
+pub(super) fn position(
+    uri: &ChannelUri,
+    term_length: i32,
+) -> Result<Option<InitialPosition>, UriError> {
     let initial_term_id = uri.int32(keys::INIT_TERM_ID)?;
     let term_id = uri.int32(keys::TERM_ID)?;
     let has_offset = uri.contains(keys::TERM_OFFSET);

@@ -19,7 +19,8 @@ const NOT_FOR_DESTINATIONS: [&str; 6] = [
 ///
 /// # Errors
 /// Returns [`UriError::Refused`] for port 0 in the endpoint of a single-destination channel, for
-/// `control` without `endpoint` or `control-mode`, and for dynamic control mode without `control`.
+/// `control` without `endpoint` or `control-mode`, for dynamic control mode without `control`, and
+/// for `fc` on a channel to a single receiver.
 pub fn check_publication(channel: &UdpChannel) -> Result<(), UriError> {
     if channel.has_explicit_endpoint()
         && !channel.is_multi_destination()
@@ -42,7 +43,38 @@ pub fn check_publication(channel: &UdpChannel) -> Result<(), UriError> {
             &channel.uri,
         );
     }
+    if channel.uri.contains(keys::FC)
+        && channel.has_explicit_endpoint()
+        && !channel.has_group_semantics()
+    {
+        return refuse(
+            "unsupported unicast flow control strategy: fc needs multicast or a control-mode",
+            &channel.uri,
+        );
+    }
     Ok(())
+}
+
+/// Checks that a publication's channel names no other stream.
+pub(crate) fn check_stream_id(uri: &ChannelUri, stream_id: i32) -> Result<(), UriError> {
+    let named = uri.int32(keys::STREAM_ID)?.unwrap_or(stream_id);
+    check_equal(keys::STREAM_ID, named, ("provided streamId", stream_id))
+}
+
+pub(super) const fn check_equal(
+    key: &'static str,
+    value: i32,
+    (source_name, expected): (&'static str, i32),
+) -> Result<(), UriError> {
+    if value == expected {
+        return Ok(());
+    }
+    Err(UriError::Mismatch {
+        key,
+        value,
+        source_name,
+        expected,
+    })
 }
 
 /// Checks that a publication can create a new endpoint when its tag matches no existing one.

@@ -2,8 +2,13 @@
 //! the driver's settings as defaults.
 
 use super::{
-    error::UriError, grammar::ChannelUri, keys, params::Inferable, publication::UntetheredTimeouts,
+    error::UriError,
+    grammar::ChannelUri,
+    keys,
+    params::Inferable,
+    publication::{UntetheredTimeouts, position},
 };
+use crate::frame::limits::TERM_MAX_LENGTH;
 
 /// The driver's default subscription parameters. `Default` gives Aeron's values (04 §4.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,6 +84,8 @@ impl SubscriptionParams {
     /// # Errors
     /// Returns the error of the first invalid parameter.
     pub fn evaluate(uri: &ChannelUri, defaults: &SubscriptionDefaults) -> Result<Self, UriError> {
+        // The position has no effect, but the channel may be meant for the publisher too.
+        position(uri, TERM_MAX_LENGTH)?;
         Ok(Self {
             is_reliable: uri.bool(keys::RELIABLE)?.unwrap_or(defaults.is_reliable),
             is_sparse: uri.bool(keys::SPARSE)?.unwrap_or(defaults.is_sparse),

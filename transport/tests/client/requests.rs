@@ -426,3 +426,22 @@ fn an_incompatible_cnc_version_is_fatal_and_an_absent_driver_is_waited_for() {
             .all(|counter| counter.type_id() == type_id::SYSTEM)
     );
 }
+
+#[test]
+fn a_destination_that_arrives_after_its_request_timed_out_is_removed() {
+    let mut driver = ScriptedDriver::start();
+    let (aeron, mut conductor) = driver.connect(Handlers::default());
+    let pending = aeron.async_add_publication(CHANNEL, 7).unwrap();
+    let publication = driver.complete(&mut conductor, pending).unwrap();
+    let destination = "aeron:udp?endpoint=localhost:20000";
+    let mut adding = publication.async_add_destination(destination).unwrap();
+    driver.turn(&mut conductor);
+    for _ in 0..11 {
+        driver.pass(1_000);
+        driver.turn(&mut conductor);
+    }
+    assert!(adding.poll().is_err());
+    driver.settle(&mut conductor);
+    let removal = format!("destination_id: {} }}", adding.registration_id());
+    assert!(driver.received.iter().any(|it| it.contains(&removal)));
+}

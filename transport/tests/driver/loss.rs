@@ -42,6 +42,7 @@ pub(crate) struct StreamFixture {
     pub(crate) subscription: Subscription,
     offered: u64,
     received: u64,
+    is_lossless: bool,
 }
 
 /// Returns the message with this number. It has 8 to 1,500 bytes, so some messages need two
@@ -55,7 +56,9 @@ fn message(number: u64) -> Vec<u8> {
 
 impl StreamFixture {
     pub(crate) fn new(settings: Settings, publish: &str, subscribe: &str) -> Self {
+        let is_lossless = settings.link.loss_ppm == 0 && settings.link.reorder_ppm == 0;
         let mut line = Self::open(World::new(settings, 2, |_| {}), publish, subscribe);
+        line.is_lossless = is_lossless;
         line.connected();
         line
     }
@@ -78,6 +81,7 @@ impl StreamFixture {
             subscription,
             offered: 0,
             received: 0,
+            is_lossless: false,
         }
     }
 
@@ -97,6 +101,7 @@ impl StreamFixture {
             subscription,
             offered,
             received,
+            ..
         } = self;
         world.until("all messages arrived", |_| {
             while *offered < goal {
@@ -114,6 +119,9 @@ impl StreamFixture {
             });
             (*received == goal).then_some(())
         });
+        if self.is_lossless {
+            assert_eq!(self.got(SystemCounter::FlowControlOverRuns), 0);
+        }
     }
 
     pub(crate) fn sent(&self, counter: SystemCounter) -> i64 {
@@ -415,4 +423,34 @@ fn a_channels_nak_delay_is_kept() {
     }
     assert!(took[0] < 10 * MS, "{took:?}");
     assert!(took[1] > 20 * MS, "{took:?}");
+}
+
+/// A sender counts only the header of padding against the window, so the padding may end beyond it.
+#[test]
+fn a_lossless_link_to_a_slow_subscriber_has_no_over_run() {
+    for (term_length, reliable) in [("64k", true), ("64k", false), ("256k", true)] {
+        let channel = format!("{CHANNEL}|term-length={term_length}|mtu=8k|reliable={reliable}");
+        let mut line = StreamFixture::new(Settings::seeded(22), &channel, &channel);
+        let (publication, subscription) = (&mut line.publication, &mut line.subscription);
+        let (mut offered, mut received) = (0, 0);
+        let length = |number: usize| 100 + number * 7_919 % [7_900, 900, 900, 900][number % 4];
+        while received < 1_000 {
+            while offered < 1_000 && publication.offer(&vec![0; length(offered)]).is_ok() {
+                offered += 1;
+            }
+            subscription.poll(1, |message| {
+                assert_eq!(
+                    message.payload.len(),
+                    length(received),
+                    "message {received}"
+                );
+                received += 1;
+            });
+            // Heartbeats follow a pause.
+            line.world
+                .run_for(if received % 7 == 0 { 120 * MS } else { MS });
+        }
+        assert_eq!(line.got(SystemCounter::FlowControlOverRuns), 0, "{channel}");
+        assert_eq!(line.got(SystemCounter::NakMessagesSent), 0, "{channel}");
+    }
 }

@@ -4,6 +4,7 @@
 
 mod beside_java;
 mod budgets;
+mod channels_as_java;
 mod conductor_work;
 #[path = "../client/content.rs"]
 mod content;

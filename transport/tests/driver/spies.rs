@@ -1,6 +1,7 @@
 //! Tests of spies, which read a network publication on its own driver (04 §2.9, §2.12).
 
 use taranis_runtime::sim::Settings;
+use taranis_transport::log::Fragment;
 
 use crate::{
     loss::STREAM,
@@ -62,4 +63,19 @@ fn a_spy_that_is_removed_from_a_subscription_leaves_the_others() {
     world.until("it is still read", |_| {
         (subscription.poll(1, |fragment| assert_eq!(fragment.payload, [7])) == 1).then_some(())
     });
+}
+
+#[test]
+fn a_spy_does_not_get_what_its_predecessor_has_read() {
+    for options in ["ssc=true", "ssc=true|term-length=64k"] {
+        let mut world = World::new(Settings::seeded(3), 1, |_| {});
+        let channel = format!("aeron:udp?endpoint=10.0.0.2:20000|{options}");
+        let mut publication = world.publish(0, &channel, STREAM);
+        for number in 0..20 {
+            let mut spy = world.subscribe(0, &format!("aeron-spy:{channel}"), STREAM);
+            world.until("the offer", |_| publication.offer(&[number]).ok());
+            let read = |it: Fragment<'_>| assert_eq!(it.payload, [number]);
+            world.until("the message", |_| (spy.poll(1, read) > 0).then_some(()));
+        }
+    }
 }

@@ -254,3 +254,24 @@ fn a_reader_joins_an_ipc_stream_where_the_last_one_left_it() {
     line.world.run_for(10 * MS);
     assert!(!line.publication.is_connected());
 }
+
+#[test]
+fn idle_publishers_do_not_change_the_shares_of_busy_ones() {
+    let mut world = World::new(Settings::seeded(1), 1, |_| {});
+    let channel = "aeron:ipc?term-length=64k";
+    let mut subscription = world.subscribe(0, channel, 1);
+    let mut publications: Vec<_> = (0..10).map(|_| world.publish(0, channel, 1)).collect();
+    world.until("all images", |_| {
+        (subscription.images().len() == 10).then_some(())
+    });
+    for (busy, publication) in (0..2).zip(&mut publications) {
+        for _ in 0..200 {
+            world.until("the offer", |_| publication.offer(&[busy]).ok());
+        }
+    }
+    let mut counts = [0; 2];
+    for _ in 0..20 {
+        subscription.poll(10, |it| counts[usize::from(it.payload[0])] += 1);
+    }
+    assert_eq!(counts, [100; 2]);
+}

@@ -167,7 +167,6 @@ fn a_block_is_whole_frames_or_one_padding() {
     appender.append_padding(1000, i64::MAX).unwrap();
     appender.offer(b"4", i64::MAX).unwrap();
     let mut reader = reader_at(&log, 0);
-    assert_eq!(reader.block_poll(63, |_| {}), 0);
     let length = reader.block_poll(191, |block| {
         assert_eq!((block.position(), block.next_position()), (0, 128));
         assert_eq!(block.bytes().len(), 128);
@@ -267,4 +266,14 @@ fn a_reader_does_not_advance_past_an_uncommitted_frame() {
     let end = claim.commit();
     reader.commit(end);
     assert_eq!(reader.position(), end);
+}
+
+/// Otherwise one long message would stop the subscriber for good, and with it the publisher.
+#[test]
+fn a_block_poll_passes_a_first_frame_that_is_longer_than_its_limit() {
+    let (log, _) = four();
+    let mut reader = reader_at(&log, 0);
+    assert_eq!(reader.block_poll(0, |_| {}), 0);
+    assert_eq!(reader.block_poll(63, |it| assert_eq!(it.len(), 64)), 64);
+    assert_eq!(reader.position(), 64);
 }

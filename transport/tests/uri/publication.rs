@@ -262,7 +262,7 @@ fn the_first_wrong_value_in_aerons_order_is_reported() {
 }
 
 #[test]
-fn a_tagged_session_supplies_mtu_and_term_length_unless_the_channel_sets_them() {
+fn a_tagged_session_supplies_mtu_and_term_length_and_refuses_others() {
     let copied = udp("session-id=tag:9").unwrap();
     assert_eq!(copied.session_id, Some(-5));
     assert_eq!(
@@ -280,12 +280,11 @@ fn a_tagged_session_supplies_mtu_and_term_length_unless_the_channel_sets_them() 
         }
     );
     assert_eq!(copied.window_length.value, 65_536);
+    udp("session-id=tag:9|mtu=4k|term-length=128k").unwrap();
+    let refused = udp("session-id=tag:9|mtu=2k").unwrap_err().to_string();
     assert_eq!(
-        udp("session-id=tag:9|mtu=2k").unwrap().mtu_length,
-        Setting {
-            value: 2048,
-            is_explicit: true
-        }
+        refused,
+        "mtu=2048 does not match session-id tag value: expected 4096"
     );
 }
 

@@ -45,8 +45,9 @@ pub const PID: Field64 = Field64(START_TIMESTAMP.0 + 8);
 
 /// The value of the activity timestamp after the owner has terminated.
 pub(super) const TERMINATED: i64 = -1;
-/// Activity timestamp while a new owner takes over.
-pub(super) const ACTIVATING: i64 = i64::MAX;
+/// The activity timestamp while the holder of the directory's lock takes over. Aeron, which takes no
+/// lock, writes `i64::MAX` instead.
+pub const ACTIVATING: i64 = i64::MAX - 1;
 /// The value of the version field after a cluster component has failed to start.
 pub(super) const FAILED_START: i32 = -1;
 

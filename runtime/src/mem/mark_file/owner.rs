@@ -87,11 +87,12 @@ impl MarkFile {
             return Err(MarkFileError::Version { version, kind });
         }
         let timestamp_ms = mark.activity.load_volatile();
-        // Subtract as Java does, with wrapping. During another process's takeover the timestamp is
-        // `ACTIVATING` (i64::MAX), which never looks stale.
+        // Subtract as Java does, with wrapping. During Aeron's takeover the timestamp is
+        // `i64::MAX`, which never looks stale.
         let age_ms = activation.owner.start_ms.wrapping_sub(timestamp_ms);
         let pid = mark.get64(PID)?;
-        if age_ms < activation.timeout_ms && !mark.was_left_by(activation.previous)? {
+        let is_left = timestamp_ms == ACTIVATING || mark.was_left_by(activation.previous)?;
+        if age_ms < activation.timeout_ms && !is_left {
             return Err(MarkFileError::Active { pid, age_ms });
         }
         if !mark.activity.compare_and_set(timestamp_ms, ACTIVATING) {

@@ -412,12 +412,20 @@ impl ConductorState {
     }
 
     fn on_success(&mut self, correlation_id: i64) {
-        match self.take_request(correlation_id) {
-            Some(
-                Operation::ChangeDestination { reply, .. } | Operation::RejectImage { reply, .. },
-            ) => reply.done(()),
-            Some(Operation::Remove(_)) | None => {}
-            Some(other) => self.wrong_answer(correlation_id, other),
+        match self.take_accepted(correlation_id) {
+            Some(CommandState::Request(request)) => match request.ask {
+                Operation::ChangeDestination { reply, .. }
+                | Operation::RejectImage { reply, .. } => reply.done(()),
+                Operation::Remove(_) => {}
+                other => self.wrong_answer(correlation_id, other),
+            },
+            Some(CommandState::Late(Leftover::Destination(registration_id))) => {
+                self.remove(CommandBody::RemoveDestinationById {
+                    registration_id,
+                    destination_id: correlation_id,
+                });
+            }
+            Some(CommandState::Late(_)) | None => {}
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::client::link::{Operation, Request};
+use crate::client::link::{DestinationChange, Operation, Request};
 
 /// The commands that await a response, by correlation id. The id is unique within a driver, so it
 /// alone identifies the command that a response belongs to.
@@ -30,6 +30,8 @@ pub(super) enum Leftover {
     Publication,
     Subscription,
     Counter,
+    /// A destination of the publication with this registration id.
+    Destination(i64),
     Nothing,
 }
 
@@ -106,6 +108,11 @@ impl Leftover {
             }
             Operation::AddSubscription { .. } => Self::Subscription,
             Operation::AddCounter { .. } => Self::Counter,
+            Operation::ChangeDestination {
+                change: DestinationChange::AddToPublication(_),
+                registration_id,
+                ..
+            } => Self::Destination(*registration_id),
             Operation::AddStaticCounter { .. }
             | Operation::ChangeDestination { .. }
             | Operation::RejectImage { .. }

@@ -215,7 +215,9 @@ impl Image {
             return ReceiveOutcome::Invalid;
         };
         let proposed = position + i64::from(walked.length);
-        if proposed > self.over_run_position {
+        // A sender counts only the header of padding against the window, and then stands at its end.
+        let is_inside = position + walked.copied as i64 <= self.over_run_position;
+        if !is_inside && proposed > self.highest {
             system.over_runs.increment();
         } else if datagram.is_heartbeat() {
             self.on_heartbeat(datagram, source, position, system, now_ns);

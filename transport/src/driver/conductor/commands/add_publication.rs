@@ -35,7 +35,10 @@ use crate::{
         delegates::SendEndpointId,
         encryption::Binding,
     },
-    uri::{PublicationParams, UdpChannel, check_original_publication, check_publication},
+    uri::{
+        PublicationParams, UdpChannel, check_original_publication, check_publication,
+        check_stream_id,
+    },
 };
 
 /// The validated arguments of a command that adds a publication.
@@ -107,6 +110,7 @@ impl PublicationCommand<'_> {
             let text = format!("a publication cannot use a spy channel: channel={channel}");
             return Err(Refusal::new(ErrorCode::InvalidChannel, text));
         }
+        check_stream_id(&uri, stream_id)?;
         let defaults = self.context.settings.publication_defaults();
         let mut params =
             PublicationParams::evaluate(&uri, &defaults, |tag| self.network.tagged(tag))?;

@@ -47,6 +47,8 @@ struct NetworkPublication {
     shared: ConductorState,
     last_activity_ns: i64,
     furthest_spy: i64,
+    /// How far spies had read when the last of them left.
+    left_at: i64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,9 +87,19 @@ impl Source for NetworkPublication {
         }
     }
 
-    /// Returns the position at which a new spy joins, which is the sender position.
+    /// Returns the position at which a new spy joins, which is the sender position unless earlier
+    /// spies have read further.
     fn join_position(&self) -> i64 {
-        self.shared.sent_position()
+        self.shared.sent_position().max(self.left_at)
+    }
+
+    fn remove_subscriber(&mut self, subscription_id: i64) -> Option<Option<i32>> {
+        self.publish_spy_position(self.log.producer_position());
+        let removed = self.spies.remove(subscription_id)?;
+        if !self.spies.has_working() {
+            self.left_at = self.furthest_spy;
+        }
+        Some(removed)
     }
 }
 
@@ -158,7 +170,7 @@ impl NetworkPublication {
         self.log.set_limit(position);
         self.log.status.set_end_of_stream_position(position);
         if !self.log.is_revoked() {
-            if self.join_position() >= position {
+            if self.shared.sent_position() >= position {
                 self.shared.set_end_of_stream();
             }
             self.state = State::Draining;
@@ -203,7 +215,7 @@ impl NetworkPublication {
         if self.log.is_connected() != self.is_connected() {
             context.visits.wake(self.stream().id);
         }
-        let sent = self.join_position();
+        let sent = self.shared.sent_position();
         self.log.check_blocked(context, sent);
         let window = window(&self.log.params);
         links::check_untethered(context, self, sent - window + window / 4);
@@ -213,7 +225,7 @@ impl NetworkPublication {
     /// linger once it has drained.
     fn check_draining(&mut self, context: &mut Context, end: i64) {
         let position = self.log.publish_position();
-        let sent = self.join_position();
+        let sent = self.shared.sent_position();
         let is_sent = position <= sent;
         if is_sent {
             self.shared.set_end_of_stream();
@@ -347,6 +359,7 @@ impl NetworkPublications {
             shared,
             last_activity_ns: 0,
             furthest_spy: start,
+            left_at: start,
         };
         self.table.insert(context, publication);
         self.by_tag
