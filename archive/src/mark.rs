@@ -256,7 +256,7 @@ pub(crate) fn check_not_running(
     let is_left = previous
         .iter()
         .any(|owner| (owner.pid.into(), owner.start_ms) == (pid, start_ms));
-    if age_ms < LIVENESS_MS && !is_left {
+    if age_ms < LIVENESS_MS && !is_left && activity_ms != layout::ACTIVATING {
         let cause = MarkFileError::Active { pid, age_ms }.into();
         return Err(ArchiveMarkError { path, cause });
     }

@@ -22,6 +22,8 @@ use crate::checksum::Checksum;
 
 /// The number of fragments that are remembered.
 const CAPACITY: usize = 1_024;
+/// An odd multiplier whose bits are well mixed.
+const FACTOR: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// The fingerprints of the last fragments, oldest first.
 #[derive(Debug)]
@@ -71,14 +73,33 @@ impl Trail {
         self.may_have_gaps |= matches!(uri.bool(keys::RELIABLE), Ok(Some(false)));
     }
 
-    /// Remembers the frame that starts at `position`.
+    pub(crate) const fn may_have_gaps(&self) -> bool {
+        self.may_have_gaps
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.prints.clear();
+        self.awaited = 0;
+    }
+
+    /// Remembers the frame that starts at `position`, and returns a checksum of all that is compared of it.
+    /// Users store such checksums, so their formula must not change.
     #[inline]
-    pub(crate) fn push(&mut self, position: i64, term_id: i32, flags: u8, payload: &[u8]) {
+    pub(crate) fn push(&mut self, position: i64, term_id: i32, flags: u8, payload: &[u8]) -> u32 {
         if self.prints.len() == CAPACITY {
             self.prints.pop_front();
         }
         let print = self.fingerprint(position, term_id, flags, payload);
         self.prints.push_back(print);
+        let words = [
+            position,
+            (i64::from(print.frame_length) << 8) | i64::from(flags),
+            print.sum.into(),
+        ];
+        let mix = |hash: u64, word: i64| {
+            (hash.rotate_left(29) ^ word.cast_unsigned()).wrapping_mul(FACTOR)
+        };
+        (words.into_iter().fold(0, mix) >> 32) as u32
     }
 
     /// Forgets the newest frame, which the reader has not taken after all.

@@ -37,7 +37,8 @@ pub use context::ArchiveContext;
 pub use error::ArchiveError;
 pub use merge::{Merge, ReplayMerge};
 pub use persistent::{
-    PersistentContext, PersistentError, PersistentEvent, PersistentSubscription, StartFrom,
+    PersistentContext, PersistentError, PersistentEvent, PersistentSubscription, RecordingCursor,
+    StartFrom,
 };
 pub use reader::{ReadError, RecordingReader};
 pub use replay_bounds::{ReplayFrom, ReplayLength};

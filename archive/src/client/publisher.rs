@@ -1,4 +1,4 @@
-//! The call with which a publisher starts or extends the recording of a name.
+//! The calls with which a publisher starts or extends the recording of a name, and learns where it was.
 
 use std::net::SocketAddr;
 
@@ -8,7 +8,9 @@ use taranis_transport::{
     uri::{ChannelUri, keys},
 };
 
-use super::{Archive, ArchiveError, Incoming, Recording, listing::Listing, name::RecordingName};
+use super::{
+    Archive, ArchiveError, Incoming, Recording, Replay, listing::Listing, name::RecordingName,
+};
 use crate::{
     codecs::{RecordingSignal, SourceLocation},
     error::ErrorCode,
@@ -16,6 +18,8 @@ use crate::{
 
 /// The interval at which a recording that has yet to stop is listed again.
 const ASK_AGAIN_NS: i64 = 50_000_000;
+
+const FRAGMENT_LIMIT: usize = 1_024;
 
 /// The group tag by which flow control knows a remote archive. The number spells `ARCH`.
 const ARCHIVE_TAG: &str = "1095910216";
@@ -91,6 +95,75 @@ impl Archive<'_> {
         self.yield_to_rival(&name, publication.session_id(), former.as_ref())?;
         self.stop_former_subscriptions(&name, started?)?;
         Ok(publication)
+    }
+
+    /// Returns the last whole message of the recording called `name`, if there is one. A restarted publisher calls
+    /// this after [`Self::add_recorded_publication`], and before its first offer.
+    ///
+    /// It replays the recording's last term on a channel and a stream of the caller's choice, such as
+    /// `("aeron:ipc", 1003)` if the archive has the same media driver.
+    ///
+    /// # Errors
+    /// [`ArchiveError::InvalidName`], [`ArchiveError::ReplayLost`], and those of [`Self::replay`].
+    pub fn last_message(
+        &mut self,
+        name: &str,
+        stream_id: i32,
+        (replay_channel, replay_stream_id): (&str, i32),
+    ) -> Result<Option<Vec<u8>>, ArchiveError> {
+        let Some(recording) = self
+            .list_named(&RecordingName::new(name, stream_id)?)?
+            .pop()
+        else {
+            return Ok(None);
+        };
+        let (id, start) = (recording.recording_id, recording.start_position);
+        let mut end = match self.recording_position(id)? {
+            Some(position) => position,
+            None => self.stop_position(id)?.unwrap_or(start),
+        };
+        // No message crosses the end of a term, but a term may have only padding or a part of one.
+        while end > start {
+            let position = start.max((end - 1) & -i64::from(recording.term_buffer_length));
+            let replay = Replay {
+                position,
+                length: end - position,
+                ..Replay::new(id, replay_channel, replay_stream_id)
+            };
+            if let Some(message) = self.last_replayed(&replay)? {
+                return Ok(Some(message));
+            }
+            end = position;
+        }
+        Ok(None)
+    }
+
+    fn last_replayed(&mut self, replay: &Replay<'_>) -> Result<Option<Vec<u8>>, ArchiveError> {
+        let (mut subscription, mut deadline_ns) = (self.replay(replay)?, self.deadline());
+        let mut image = loop {
+            let id = subscription
+                .images()
+                .first()
+                .map(|it| it.info().correlation_id());
+            match id.and_then(|id| subscription.take_image(id)) {
+                Some(image) => break image,
+                None => self.idle(0, "replay image", deadline_ns)?,
+            }
+        };
+        let mut last = None;
+        while image.position() < replay.position + replay.length {
+            let polled = image.poll(FRAGMENT_LIMIT, |message| {
+                message.payload.clone_into(last.get_or_insert_default())
+            });
+            let position = image.position();
+            if polled > 0 {
+                deadline_ns = self.deadline();
+            } else if image.is_closed() && position < replay.position + replay.length {
+                return Err(ArchiveError::ReplayLost { position });
+            }
+            self.idle(polled, "replaying the last messages", deadline_ns)?;
+        }
+        Ok(last)
     }
 
     fn list_named(&mut self, name: &RecordingName) -> Result<Vec<Recording>, ArchiveError> {

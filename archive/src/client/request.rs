@@ -92,7 +92,7 @@ macro_rules! ask {
 /// stream does not accept the request. The latter is temporary unless the archive has disconnected.
 #[expect(clippy::missing_errors_doc, reason = "the impl block documents them")]
 impl Session {
-    /// Starts recording a stream. With `auto_stop`, recording stops when the first image ends. The
+    /// Starts recording a stream. With `auto_stop`, that stops once no image is left. The
     /// response carries the subscription id.
     pub fn start_recording(
         &mut self,

@@ -247,7 +247,10 @@ impl ConductorState {
         work += services.sessions.release_held(&services.store);
         // Update the counters first, so that they are already up to date when a client receives a
         // response.
+        let recordings_max = services.settings.max_concurrent_recordings;
         self.counters.show(Totals {
+            recordings_max,
+            is_refusing: recordings.is_refusing(recordings_max),
             errors: services.health.errors(),
             sessions: services.sessions.len(),
             recordings: recordings.recorders().len(),

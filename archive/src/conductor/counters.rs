@@ -18,6 +18,11 @@ use crate::{
     worker::{Cycles, Link, Meters, Session},
 };
 
+/// The type id of the counter with `max_concurrent_recordings`.
+pub const RECORDINGS_MAX: i32 = 2_157;
+/// The type id of the counter that is 1 from a refusal for that limit until a recording ends.
+pub const REFUSES_RECORDINGS: i32 = 2_158;
+
 const WRITES: [i32; 3] = [
     type_id::RECORDER_MAX_WRITE_TIME,
     type_id::RECORDER_TOTAL_WRITE_BYTES,
@@ -33,8 +38,8 @@ const READS: [i32; 3] = [
 #[derive(Debug)]
 pub(crate) struct Counters {
     cycles: Cycles,
-    /// The counters for errors, control sessions, recordings and replays, in that order.
-    gauges: [Gauge; 4],
+    /// The counters for errors, control sessions, recordings, replays, and the limit of recordings with its refusal.
+    gauges: [Gauge; 6],
 }
 
 /// The current values of the conductor's counters.
@@ -43,6 +48,8 @@ pub(crate) struct Totals {
     pub(super) sessions: usize,
     pub(super) recordings: usize,
     pub(super) replays: usize,
+    pub(super) recordings_max: usize,
+    pub(super) is_refusing: bool,
 }
 
 /// A helper that adds counters to the media driver for one archive id.
@@ -77,14 +84,18 @@ impl Counters {
         add.meters(replayer, "read", READS, settings.replayer_cycle_threshold);
         let recordings = add.gauge(type_id::RECORDING_SESSIONS, "Archive Recording Sessions");
         let replays = add.gauge(type_id::REPLAY_SESSIONS, "Archive Replay Sessions");
+        let max = add.gauge(RECORDINGS_MAX, "Archive max recordings");
+        let refusal = add.gauge(REFUSES_RECORDINGS, "Archive refuses recordings");
         Self {
             cycles,
-            gauges: [errors, sessions, recordings, replays],
+            gauges: [errors, sessions, recordings, replays, max, refusal],
         }
     }
 
     pub(super) fn show(&mut self, totals: Totals) {
-        let [errors, sessions, recordings, replays] = &mut self.gauges;
+        let [errors, sessions, recordings, replays, max, refusal] = &mut self.gauges;
+        max.show(totals.recordings_max as i64);
+        refusal.show(totals.is_refusing.into());
         errors.show(totals.errors);
         sessions.show(totals.sessions as i64);
         recordings.show(totals.recordings as i64);

@@ -7,7 +7,6 @@ use taranis_runtime::{
     readiness::{Due, Readiness, Schedule},
     sbe::Message as _,
 };
-use taranis_transport::uri::ChannelUri;
 
 use super::{
     recordings::subscriptions::Subscriptions,
@@ -20,7 +19,7 @@ use crate::{
         records::{FindLastMatchingRecordingRequest, ListRecordingSubscriptionsRequest},
         response::RecordingSubscriptionDescriptor,
     },
-    control::{ClientRequest, ControlSession, channel::stripped},
+    control::{ClientRequest, ControlSession, channel::for_catalog},
     error::{ErrorCode, Refusal},
 };
 
@@ -129,7 +128,7 @@ impl Listings {
             client_request,
             id,
             original: channel.to_owned(),
-            stripped: stripped(&ChannelUri::parse(channel)?)?.to_string(),
+            stripped: for_catalog(channel)?,
         });
         Ok(())
     }
@@ -154,6 +153,10 @@ impl Listings {
 impl Listing {
     /// Sends the next descriptors, and returns whether there is more to list.
     fn send_next(&mut self, catalog: &Catalog, session: &mut ControlSession) -> bool {
+        if self.left <= 0 {
+            session.recording_unknown(self.correlation_id, self.next);
+            return false;
+        }
         let mut last = None;
         for recording in catalog.from(self.next).take(ENTRIES_PER_TURN) {
             last = Some(recording.id);
@@ -161,7 +164,7 @@ impl Listing {
             if !filter.all(|(stream_id, part)| recording.is_of(*stream_id, part.as_bytes())) {
                 continue;
             }
-            if self.left <= 0 {
+            if self.left == 0 {
                 return false;
             }
             if !session.has_room() {
@@ -175,7 +178,7 @@ impl Listing {
         if let Some(last) = last {
             self.next = last + 1;
         }
-        let is_over = last.is_none() || self.left <= 0;
+        let is_over = last.is_none() || self.left == 0;
         if is_over && self.left != 0 {
             session.recording_unknown(self.correlation_id, self.next);
         }

@@ -42,6 +42,7 @@ mod start;
 mod store;
 mod threading;
 
+pub use counters::{RECORDINGS_MAX, REFUSES_RECORDINGS};
 pub use owner::expect_owner;
 pub use setup::{ArchiveSettings, ArchiveSetup, SetupError};
 pub use threading::ArchiveThreadingMode;

@@ -3,6 +3,11 @@
 
 use taranis_transport::uri::{ChannelUri, Media, UriError, keys};
 
+use crate::error::Refusal;
+
+/// The bytes that a descriptor has for its two channels, in a message of the shortest term length.
+const CHANNELS_MAX: usize = 8_192 - 256;
+
 /// The URI parameters that a stripped channel keeps, in the order in which they are written.
 const STRIPPED: [&str; 23] = [
     keys::TAGS,
@@ -46,6 +51,18 @@ pub(crate) fn stripped(channel: &ChannelUri) -> Result<ChannelUri, UriError> {
         if let Some(value) = channel.get(key) {
             stripped.put(key, value)?;
         }
+    }
+    Ok(stripped)
+}
+
+/// Returns the stripped channel for a catalog entry, whose descriptor every client can receive.
+pub(crate) fn for_catalog(original: &str) -> Result<String, Refusal> {
+    let stripped = stripped(&ChannelUri::parse(original)?)?.to_string();
+    let length = original.len() + stripped.len();
+    if length > CHANNELS_MAX {
+        return Err(Refusal::generic(format!(
+            "the channel has {length} bytes together with its stripped form, and at most {CHANNELS_MAX} are allowed"
+        )));
     }
     Ok(stripped)
 }

@@ -36,6 +36,8 @@ pub(crate) struct ReplaySettings {
     pub(crate) directory: PathBuf,
     /// The channel on which the replay is published.
     pub(crate) channel: String,
+    /// Whether that channel signals the end of the stream.
+    pub(crate) signals_eos: bool,
     pub(crate) stream_id: i32,
     /// The start position.
     pub(crate) position: i64,
@@ -215,10 +217,12 @@ impl ReplaySession {
     }
 
     /// Closes the publication. An incomplete replay revokes it, so that subscribers see a normal
-    /// end of stream only if everything was published.
+    /// end of stream only if everything was published. A replay that signals no end is merged with a
+    /// live stream, so its subscribers may still read what it has published before it was stopped.
     pub(crate) fn close(self) -> ReplayEnd {
         let end = self.end.unwrap_or(ReplayEnd::Abandoned);
-        if end != ReplayEnd::Complete {
+        let is_merged = end == ReplayEnd::Abandoned && !self.settings.signals_eos;
+        if end != ReplayEnd::Complete && !is_merged {
             self.publication.revoke();
         }
         end

@@ -175,7 +175,9 @@ fn an_active_recording_is_read_up_to_the_limit_that_it_is_given() {
     let mut recorded = Recorded::plain();
     recorded.recording.stop = None;
     let mut reader = recorded.open(START).unwrap();
-    assert!(matches!(recorded.read(&mut reader, 0), (0, None)));
+    assert!(!reader.is_at_limit());
+    let refused = reader.poll(1, |_| {}).unwrap_err().to_string();
+    assert!(refused.contains("is active"), "{refused}");
     reader.advance_limit(recorded.messages[50].0).unwrap();
     assert!(matches!(recorded.read(&mut reader, 0), (50, None)));
     reader.advance_limit(recorded.stop + 1).unwrap_err();

@@ -83,6 +83,13 @@ fn restart_twice(
         let added = archive.add_recorded_publication(name, channel, STREAM, location);
         let mut publication = added.unwrap();
         assert_eq!(publication.position(), position, "{name} {run}");
+        let last = archive
+            .last_message(name, STREAM, ("aeron:ipc", 1003))
+            .unwrap();
+        assert!(
+            last == (run * 200_usize).checked_sub(1).map(message),
+            "{name} {run}"
+        );
         follow(
             &mut publication,
             run * 200..(run + 1) * 200,

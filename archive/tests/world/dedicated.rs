@@ -17,6 +17,7 @@ fn dedicated(seed: u64) -> World {
         |settings| {
             settings.threading_mode = ArchiveThreadingMode::Dedicated;
             settings.max_concurrent_replays = 1;
+            settings.max_concurrent_recordings = 40;
         },
     )
 }

@@ -221,7 +221,7 @@ fn a_message_of_a_persistent_subscription_does_not_change_while_its_handler_is_b
 fn a_persistent_subscription_starts_at_the_given_position_or_at_the_live_stream() {
     let mut world = World::new(1);
     let mut stream = Stream::recorded(&mut world, CAST);
-    let start = StartFrom::Position(stream.publication.position());
+    let start = StartFrom::UncheckedPosition(stream.publication.position());
     stream.read = stream.sent;
     stream.send(&mut world, 50);
     let from = |start, live: &str| PersistentContext {
@@ -320,7 +320,7 @@ fn a_persistent_reader_fails_rather_than_leave_a_gap() {
         let context = PersistentContext {
             recording_id,
             live_stream_id,
-            start: StartFrom::Position(position),
+            start: StartFrom::UncheckedPosition(position),
             ..context("aeron:ipc", "aeron:ipc")
         };
         let mut reader = PersistentSubscription::new(&world.aeron, context).unwrap();

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use taranis_archive::{
     catalog::{Catalog, Recording, layout::FILE_NAME},
+    codecs::SourceLocation,
     segment::Geometry,
 };
 use taranis_transport::log::Shape;
@@ -60,4 +61,27 @@ fn a_slow_client_gets_a_long_listing_to_its_end() {
 fn the_channel_of_an_unknown_recording_is_not_updated() {
     let words = World::new(1).refusal(|session| session.update_channel(9, "aeron:ipc"));
     assert_eq!(words, "unknown recording id: 9");
+}
+
+#[test]
+fn a_channel_that_no_descriptor_can_hold_is_refused() {
+    let mut world = World::new(1);
+    let (id, _) = world.record_all([100]);
+    let channel = format!("aeron:ipc?alias={}", "x".repeat(4_070));
+    let updated = world.refusal(|it| it.update_channel(id, &channel));
+    let started = world.refusal(|it| it.start_recording(&channel, 1, SourceLocation::Local, false));
+    for refusal in [updated, started] {
+        assert!(refusal.contains("has 8172 bytes"), "{refusal}");
+    }
+}
+
+#[test]
+fn a_listing_of_no_recordings_is_answered() {
+    let mut world = World::new(1);
+    world.record_all([100]);
+    for count in [0, -1] {
+        let refusal = world.refusal(|it| it.list_recordings(0, count));
+        assert_eq!(refusal, "unknown recording id: 0");
+    }
+    assert_eq!(world.descriptors, 0);
 }

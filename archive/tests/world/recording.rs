@@ -6,6 +6,7 @@ use taranis_archive::{
     context::WriteMode,
 };
 use taranis_runtime::sim::{Delay, Settings};
+use taranis_transport::client::ExclusivePublication;
 
 use crate::world::{CHANNEL, MS, STREAM, TERM, World};
 
@@ -171,4 +172,48 @@ impl World {
             }
         }
     }
+}
+
+/// Starts a recording subscription, and adds two publications. Returns them after the request's id.
+fn two_publishers(world: &mut World, auto_stop: bool) -> (i64, [ExclusivePublication; 2]) {
+    let session = &mut world.session;
+    let started = session.start_recording(CHANNEL, STREAM, SourceLocation::Local, auto_stop);
+    let started = started.unwrap();
+    world.answer(started).unwrap();
+    let add = |_| {
+        let pending = world.aeron.async_add_exclusive_publication(CHANNEL, STREAM);
+        let publication = world.wait(pending.unwrap());
+        world.run_for(100 * MS);
+        publication
+    };
+    (started, std::array::from_fn(add))
+}
+
+#[test]
+fn auto_stop_ends_a_subscription_only_with_its_last_recording() {
+    let mut world = World::new(1);
+    let (_, [first, mut second]) = two_publishers(&mut world, true);
+    drop(first);
+    world.signal(RecordingSignal::Stop);
+    world.run_for(REUSE_NS);
+    let end = world.publish(&mut second, [MESSAGE; 3]);
+    world.until_recorded(1, end);
+    drop(second);
+    world.signal(RecordingSignal::Stop);
+    // A second subscription for a stream is refused.
+    let again = world.ask(|it| it.start_recording(CHANNEL, STREAM, SourceLocation::Local, true));
+    again.unwrap();
+}
+
+/// The refusal of the second image does not end the first recording either.
+#[test]
+fn each_image_counts_against_the_limit_of_recordings() {
+    let limit = |it: &mut ArchiveSettings| it.max_concurrent_recordings = 1;
+    let mut world = World::with_archive(Settings::seeded(1), |_| {}, limit);
+    let (started, [mut first, _second]) = two_publishers(&mut world, true);
+    let refusal = world.answer(started).unwrap_err().to_string();
+    assert!(refusal.contains("recordings reached at 1"), "{refusal}");
+    let end = world.publish(&mut first, [MESSAGE; 3]);
+    world.until_recorded(0, end);
+    assert_eq!(world.rec_pos(1), None);
 }

@@ -181,6 +181,26 @@ fn a_replay_that_is_stopped_is_revoked() {
     );
 }
 
+/// Such a replay is merged with a live stream, and a revocation would discard what a subscriber has not read.
+#[test]
+fn a_stopped_replay_that_signals_no_end_is_not_revoked() {
+    let mut world = World::new(4);
+    let (mut publication, id, _) = world.record();
+    let end = world.publish(&mut publication, [MESSAGE; 3]);
+    world.until_recorded(id, end);
+    let channel = "aeron:udp?endpoint=10.0.0.1:9000|eos=false|linger=0";
+    let [mut fast, mut slow] = [(); 2].map(|()| world.subscribe(channel, STREAM));
+    let replay = Replay {
+        channel,
+        ..replay_of(id, 0, -1)
+    };
+    let replaying = world.ask(|session| session.replay(&replay)).unwrap();
+    world.read_until(&mut fast, end);
+    world.ask(|session| session.stop_replay(replaying)).unwrap();
+    world.run_for(3_000_000_000);
+    assert_eq!(slow.poll(10, |_| {}), 3);
+}
+
 /// A replay of an active recording waits at the end of a segment, whether or not the next file
 /// exists.
 #[test]

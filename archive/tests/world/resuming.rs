@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use taranis_archive::{
-    client::{PersistentContext, PersistentError, PersistentSubscription},
+    client::{PersistentContext, PersistentError, PersistentSubscription, StartFrom},
     codecs::{RecordingSignal, SourceLocation},
 };
 use taranis_runtime::sim::Fate;
@@ -131,6 +131,16 @@ enum Loss {
     Truncation,
 }
 
+/// Replaces a reader by one that starts from the text of its cursor.
+fn restart(world: &World, reader: Reader) -> Reader {
+    let text = reader.0.cursor().unwrap().to_string();
+    let context = PersistentContext {
+        start: StartFrom::Cursor(text.parse().unwrap()),
+        ..context(LIVE, CONTROL)
+    };
+    Reader(PersistentSubscription::new(&world.aeron, context).unwrap())
+}
+
 /// Lets a reader read `lost` messages that its recording does not keep, and then `added` messages
 /// of an extension.
 fn resume(
@@ -138,6 +148,7 @@ fn resume(
     (loss, keeps_session_id): (Loss, bool),
     (old, new): (Run, Run),
     [kept, lost, added]: [usize; 3],
+    is_restarted: bool,
 ) -> Result<(), PersistentError> {
     let mut world = World::with_long_idle(seed);
     let (mut publication, _, subscription_id) = world.record();
@@ -160,6 +171,9 @@ fn resume(
         world.signal(RecordingSignal::Stop);
         truncate(&mut world, stop);
     }
+    if is_restarted {
+        reader = restart(&world, reader);
+    }
     close(&mut world, publication);
     if loss == Loss::Restart {
         // The driver must time out the killed archive.
@@ -177,7 +191,7 @@ fn resume(
 
 #[test]
 fn a_persistent_reader_goes_on_only_if_the_recording_continues_what_it_has_read() {
-    for seed in 0..96 {
+    for seed in 0..192 {
         let mut rng = taranis_runtime::cycle::Rng::with_seed(seed);
         let loss = [Loss::Restart, Loss::StoppedRecording, Loss::Truncation][seed as usize % 3];
         let [old, new] = [1, 2].map(|id| Run {
@@ -187,7 +201,7 @@ fn a_persistent_reader_goes_on_only_if_the_recording_continues_what_it_has_read(
         let lost = if seed % 4 == 0 { 0 } else { rng.usize(1..9) };
         let counts = [rng.usize(1..120), lost, rng.usize(1..40)];
         let how = (loss, rng.bool());
-        let outcome = resume(seed, how, (old, new), counts);
+        let outcome = resume(seed, how, (old, new), counts, seed >= 96);
         let case = format!("{seed} {how:?} {old:?} {new:?} {counts:?}: {outcome:?}");
         match outcome {
             Err(PersistentError::InvalidPosition(_)) => assert!(lost > 0, "{case}"),
@@ -273,9 +287,11 @@ fn a_persistent_reader_fails_if_more_is_lost_than_it_remembers() {
             (Loss::StoppedRecording, keeps_session_id),
             Run { id: 2, lengths },
         );
-        let outcome = resume(1, how, (old, new), [5, 1_100, added]);
-        let is_invalid = matches!(outcome, Err(PersistentError::InvalidPosition(_)));
-        assert!(is_invalid, "{lengths} {added}: {outcome:?}");
+        for is_restarted in [false, true] {
+            let outcome = resume(1, how, (old, new), [5, 1_100, added], is_restarted);
+            let is_invalid = matches!(outcome, Err(PersistentError::InvalidPosition(_)));
+            assert!(is_invalid, "{lengths} {added}: {outcome:?}");
+        }
     }
 }
 
@@ -498,4 +514,61 @@ fn without_session_ids(mut bytes: Vec<u8>, length: usize) -> Vec<u8> {
     }
     bytes.truncate(length);
     bytes
+}
+
+#[test]
+fn a_cursor_is_valid_after_any_message_and_in_no_other_recording() {
+    let run = Run {
+        id: 1,
+        lengths: 3_000,
+    };
+    let mut world = World::with_long_idle(1);
+    let (mut publication, _, subscription_id) = world.record();
+    let end = run.send(&mut world, &mut publication, 0..1_200);
+    world.until_recorded(0, end);
+    let mut reader =
+        Reader(PersistentSubscription::new(&world.aeron, context(LIVE, CONTROL)).unwrap());
+    assert_eq!(reader.0.cursor(), None);
+    let mut next = 0;
+    // Each reader ends after one more fragment, which may be the first of a message.
+    for last in [1, 2, 3, 40, 700, 1_150] {
+        world.until("the messages", |world| {
+            let is_done = next >= last;
+            let polled = reader.0.poll(world.host_view().1, 1, |it| {
+                assert!(it.payload == run.message(next), "not {next}");
+                next += 1;
+            });
+            (polled.unwrap() > 0 && is_done).then_some(())
+        });
+        reader = restart(&world, reader);
+    }
+    reader.read(&mut world, run, next..1_200).unwrap();
+    let start = StartFrom::Cursor(reader.0.cursor().unwrap());
+    drop(reader);
+    world.ask(|it| it.stop_recording(subscription_id)).unwrap();
+    close(&mut world, publication);
+
+    // The other streams have the same frames at the same positions.
+    let other = Run { id: 2, ..run };
+    for (channel, why) in [
+        (CHANNEL, "other messages"),
+        ("aeron:ipc?term-length=64k", "another stream"),
+    ] {
+        let (mut publication, recording_id, subscription_id) = world.record_on(channel);
+        let end = other.send(&mut world, &mut publication, 0..1_300);
+        world.until_recorded(recording_id, end);
+        let context = PersistentContext {
+            recording_id,
+            start,
+            ..context(LIVE, CONTROL)
+        };
+        let mut reader = Reader(PersistentSubscription::new(&world.aeron, context).unwrap());
+        let error = reader
+            .read(&mut world, other, 0..1)
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains(why), "{error}");
+        world.ask(|it| it.stop_recording(subscription_id)).unwrap();
+        close(&mut world, publication);
+    }
 }

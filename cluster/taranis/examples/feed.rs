@@ -3,7 +3,7 @@
 //
 //   feed archive
 //   feed publish HOST:PORT
-//   feed read HOST:PORT [POSITION]
+//   feed read HOST:PORT [CURSOR]
 use std::{env, error::Error, thread, time::Duration};
 
 use taranis::archive::{Archive, ArchiveContext, SourceLocation};
@@ -12,8 +12,6 @@ use taranis::node::{NodeBuilder, NodeSettings};
 use taranis::{IdleStrategy, Now, client::SharedClient};
 
 const STREAM_ID: i32 = 1001;
-/// The bytes that a tick takes in the stream, with its header.
-const TICK_LENGTH: i64 = 64;
 
 type Outcome = Result<(), Box<dyn Error>>;
 
@@ -26,8 +24,8 @@ fn run(arguments: &[String]) -> Outcome {
         ["archive"] => archive(),
         ["publish", control] => publish(control),
         ["read", control] => read(control, StartFrom::Start),
-        ["read", control, position] => read(control, StartFrom::Position(position.parse()?)),
-        _ => Err("expected archive, publish HOST:PORT, or read HOST:PORT [POSITION]".into()),
+        ["read", control, cursor] => read(control, StartFrom::Cursor(cursor.parse()?)),
+        _ => Err("expected archive, publish HOST:PORT, or read HOST:PORT [CURSOR]".into()),
     }
 }
 
@@ -49,10 +47,10 @@ fn publish(control: &str) -> Outcome {
     let channel = format!("aeron:udp?control={control}|control-mode=dynamic|term-length=1m");
     let mut ticks =
         archive.add_recorded_publication("ticks", &channel, STREAM_ID, SourceLocation::Local)?;
+    let last = archive.last_message("ticks", STREAM_ID, ("aeron:ipc", 1003))?;
+    let first = last.map_or(0, |message| tick_of(&message) + 1);
     archive.close();
 
-    // The publication starts where the recording ends.
-    let first = ticks.position() / TICK_LENGTH;
     println!("publishing from tick {first}");
     for tick in first.. {
         ticks.offer_within(Duration::from_secs(30), &tick.to_le_bytes())?;
@@ -76,9 +74,14 @@ fn read(control: &str, start: StartFrom) -> Outcome {
     let mut ticks = ticks.with_listener(|event| println!("{event:?}"));
     let mut idle = IdleStrategy::BACKOFF;
     loop {
-        idle.pause(ticks.poll(Now::read(), 100, |message| {
-            let tick = i64::from_le_bytes(message.payload.try_into().unwrap_or_default());
-            println!("tick {tick} ends at {}", message.header.position);
-        })?);
+        let mut tick = None;
+        idle.pause(ticks.poll(Now::read(), 1, |it| tick = Some(tick_of(it.payload)))?);
+        if let Some((tick, cursor)) = tick.zip(ticks.cursor()) {
+            println!("tick {tick} ends at {cursor}");
+        }
     }
+}
+
+fn tick_of(message: &[u8]) -> i64 {
+    i64::from_le_bytes(message.try_into().unwrap_or_default())
 }

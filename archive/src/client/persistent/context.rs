@@ -1,5 +1,6 @@
 //! The settings, events and errors of a persistent subscription.
 
+use super::RecordingCursor;
 use crate::client::{ArchiveContext, ArchiveError};
 
 /// The settings of a persistent subscription: the live stream and its recording.
@@ -29,8 +30,21 @@ pub enum StartFrom {
     Start,
     /// The position at which the live stream is joined.
     Live,
-    /// A given position, such as the one in the header of the last message that was processed.
-    Position(i64),
+    /// The place that an earlier reader has [saved](super::PersistentSubscription::cursor). The subscription
+    /// fails unless the recording has what that reader has read.
+    Cursor(RecordingCursor),
+    /// A position, whatever the recording has before it. A reader that resumes this way misses messages if the
+    /// recording has lost its end or was replaced.
+    UncheckedPosition(i64),
+}
+
+impl StartFrom {
+    pub(super) const fn cursor(self) -> Option<RecordingCursor> {
+        match self {
+            Self::Cursor(cursor) => Some(cursor),
+            Self::Start | Self::Live | Self::UncheckedPosition(_) => None,
+        }
+    }
 }
 
 /// An event that a persistent subscription reports to its listener.

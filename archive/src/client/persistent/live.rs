@@ -9,7 +9,7 @@ use crate::client::{ArchiveError, Recording};
 /// What a recording's descriptor says about its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Origin {
-    initial_term_id: i32,
+    pub(super) initial_term_id: i32,
     term_length: i32,
     /// The session id of the publication that was recorded last.
     pub(super) session_id: i32,

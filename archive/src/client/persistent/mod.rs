@@ -13,16 +13,19 @@
 //! A replay begins with the fragments of the `Trail`, which are compared and not delivered, whenever
 //! the recording may have been rewritten: after a new connection, after the live stream has ended,
 //! or if the recording has another session id. A reader that has merely fallen behind skips that.
+//! One that starts from a cursor first replays what the cursor covers (`cursor.rs`).
 //!
 //! Only what time can cure is retried: lost connections, busy archives, a recorder that lags and
 //! an outdated descriptor. A replay that fails after it has begun is retried only if it got further than the last.
 
 mod context;
+mod cursor;
 mod feeds;
 mod live;
 mod steps;
 
 pub use context::{PersistentContext, PersistentError, PersistentEvent, StartFrom};
+pub use cursor::RecordingCursor;
 
 use taranis_runtime::clock::Now;
 use taranis_transport::{
@@ -33,6 +36,7 @@ use taranis_transport::{
 };
 
 use self::{
+    cursor::{CursorMaker, Resumption},
     feeds::ReplayFeed,
     live::{ForeignStream, LiveFeed, Origin},
 };
@@ -63,7 +67,8 @@ mod state {
 /// waits or fails.
 ///
 /// It fails if the recording has lost messages that were read, even if it has been extended since.
-/// To detect that, it keeps a checksum of each of its last 1,024 fragments.
+/// To detect that, it keeps a checksum of each of its last 1,024 fragments. To resume in another process,
+/// save its [cursor](Self::cursor).
 ///
 /// ```no_run
 /// # use taranis_archive::client::{ArchiveContext, PersistentContext, PersistentSubscription, StartFrom};
@@ -106,6 +111,9 @@ pub struct PersistentSubscription {
     /// The assembler shared by all images, because a message may begin in one and end in the next.
     assembler: ImageAssembler,
     trail: Trail,
+    cursors: CursorMaker,
+    /// Set until the recording has been compared with the cursor from which the subscription starts.
+    resumption: Option<Resumption>,
     origin: Option<Origin>,
     /// Whether the recording may have been rewritten since its last descriptor.
     is_in_doubt: bool,
@@ -180,6 +188,8 @@ impl PersistentSubscription {
         trail.passes(replay_channel);
         Ok(Self {
             aeron: aeron.clone(),
+            cursors: CursorMaker::default(),
+            resumption: context.start.cursor().map(Resumption::from),
             context,
             listener: Box::new(drop),
             session: None,
@@ -236,6 +246,14 @@ impl PersistentSubscription {
     /// Returns whether messages currently come from a replay.
     pub fn is_replaying(&self) -> bool {
         matches!(self.state(), state::REPLAY | state::ATTEMPT_SWITCH)
+    }
+
+    /// Returns the place after the last message that a poll has delivered, for [`StartFrom::Cursor`]. Before the
+    /// first message, it is the cursor from which the subscription has started, if any.
+    pub fn cursor(&self) -> Option<RecordingCursor> {
+        let origin = self.origin.filter(|_| self.resumption.is_none());
+        let own = origin.and_then(|it| self.cursors.cursor(it.initial_term_id));
+        own.or_else(|| self.context.start.cursor())
     }
 
     /// Reads at most `fragment_limit` fragments and passes reassembled messages to the handler.
@@ -299,14 +317,26 @@ impl PersistentSubscription {
                     return Action::Continue;
                 }
                 let begin = header.frame_position();
-                self.trail
-                    .push(begin, header.term_id, header.flags, payload);
-                let action = self
-                    .assembler
-                    .on_controlled_fragment(fragment, &mut handler);
+                let sum = (self.trail).push(begin, header.term_id, header.flags, payload);
+                let action = match &mut self.resumption {
+                    None => self
+                        .assembler
+                        .on_controlled_fragment(fragment, &mut handler),
+                    Some(resumption) => match resumption.compare(header.position, sum) {
+                        Some(false) => {
+                            differs = true;
+                            Action::Abort
+                        }
+                        is_same => {
+                            self.resumption.take_if(|_| is_same.is_some());
+                            Action::Continue
+                        }
+                    },
+                };
                 if action == Action::Abort {
                     self.trail.pop();
                 } else {
+                    self.cursors.add(&header, sum);
                     taken_to = Some(header.position);
                 }
                 action
@@ -316,6 +346,9 @@ impl PersistentSubscription {
         let passed = Some(image.position()).filter(|_| !image.is_closed());
         self.position = self.position.max(taken_to).max(passed);
         self.trail.pass(self.position.unwrap_or(0));
+        if self.resumption.is_some() {
+            return self.judge_resumption(differs, taken, now);
+        }
         match self.trail.awaited() {
             // The replay may also have passed that position in padding.
             Some(at) if differs || Some(at) < self.position => Err(self.fail_as_rewritten(at)),

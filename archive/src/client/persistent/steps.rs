@@ -6,6 +6,7 @@ use taranis_runtime::clock::Now;
 
 use super::{
     PersistentError, PersistentEvent, PersistentSubscription, Phase, StartFrom,
+    cursor::CursorMaker,
     feeds::{Feed, ReplayFeed},
     live::{LiveFeed, Origin},
 };
@@ -57,9 +58,10 @@ impl PersistentSubscription {
                 {
                     None
                 }
-                Some(ErrorCode::InvalidPosition) => {
-                    Some(PersistentError::InvalidPosition(message.clone()))
-                }
+                Some(ErrorCode::InvalidPosition) => Some(match &self.resumption {
+                    Some(it) => it.refusal(self.context.recording_id, message),
+                    None => PersistentError::InvalidPosition(message.clone()),
+                }),
                 _ if has_begun && message.contains(NO_SUBSCRIBER) => None,
                 _ if has_begun && self.failed_at < self.position => {
                     self.failed_at = self.position;
@@ -85,6 +87,32 @@ impl PersistentSubscription {
         ));
         self.disconnect(Phase::Failed(failure.clone()));
         failure
+    }
+
+    /// Ends a poll that has `taken` fragments, and has not confirmed the cursor.
+    #[cold]
+    pub(super) fn judge_resumption(
+        &mut self,
+        differs: bool,
+        taken: usize,
+        now: Now,
+    ) -> Result<usize, PersistentError> {
+        if taken > 0 {
+            self.wait_from(now);
+        }
+        let Some(resumption) = &self.resumption else {
+            return Ok(taken);
+        };
+        let why = if differs || self.position >= Some(resumption.cursor.position()) {
+            "it has other messages before that"
+        } else if now.mono_ns > self.deadline_ns {
+            "it does not reach that far"
+        } else {
+            return Ok(taken);
+        };
+        let failure = resumption.refusal(self.context.recording_id, why);
+        self.disconnect(Phase::Failed(failure.clone()));
+        Err(failure)
     }
 
     fn step(&mut self, now: Now) -> Result<(), ArchiveError> {
@@ -233,6 +261,12 @@ impl PersistentSubscription {
             recording.stop_position,
         );
         self.trail.passes(&recording.original_channel);
+        if let Some(resumption) = &mut self.resumption {
+            let from = resumption.begin(recording, self.trail.may_have_gaps())?;
+            self.resumption.take_if(|it| it.cursor.position() == from);
+            self.trail.clear();
+            (self.position, self.cursors) = (Some(from), CursorMaker::default());
+        }
         let former = self.origin.replace(Origin::of(recording));
         let is_extended = former.is_some_and(|it| it.session_id != recording.session_id);
         let is_in_doubt = std::mem::take(&mut self.is_in_doubt) || is_extended;
@@ -242,7 +276,8 @@ impl PersistentSubscription {
             self.position = self.trail.awaited().or(read_to);
         }
         let position = match (self.position, self.context.start) {
-            (Some(position), _) | (None, StartFrom::Position(position)) => position,
+            (Some(position), _) | (None, StartFrom::UncheckedPosition(position)) => position,
+            (None, StartFrom::Cursor(cursor)) => cursor.position(),
             (None, StartFrom::Start) => start,
             (None, StartFrom::Live) => return Ok(false),
         };
@@ -277,6 +312,7 @@ impl PersistentSubscription {
         let is_over = image.is_closed() || image.info().is_end_of_stream();
         if self.live.is_none()
             && self.trail.awaited().is_none()
+            && self.resumption.is_none()
             && replay.has_caught_up(session, self.context.recording_id)?
         {
             self.add_live(now)?;

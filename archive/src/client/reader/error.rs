@@ -9,6 +9,9 @@ pub enum ReadError {
     /// The descriptor has an invalid value.
     #[error("the recording's descriptor is invalid: {0}")]
     Descriptor(String),
+    /// The recording with this id is active, and the reader does not know how far it is written.
+    #[error("recording {0} is active; call `follow`, or pass its position to `advance_limit`")]
+    Active(i64),
     /// A position is outside the recording, or is not aligned.
     #[error("position {position} is invalid; expected a multiple of 32 from {min} to {max}")]
     #[non_exhaustive]

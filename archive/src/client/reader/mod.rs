@@ -65,6 +65,8 @@ struct Cursor {
     position: i64,
     /// The position up to which the recording is known to be written.
     limit: i64,
+    /// Whether the recording is active, and nothing has said how far it is written.
+    lacks_limit: bool,
     /// The position up to which the sectors have been compared with their checksums.
     verified: i64,
     /// The position counter of the active recording that the reader follows.
@@ -76,8 +78,8 @@ struct Cursor {
 impl RecordingReader {
     /// Creates a reader that starts at `position`, which must be the start of a frame.
     ///
-    /// The reader's limit is the descriptor's stop position. For an active recording, it reads
-    /// nothing until [`Self::follow`] or [`Self::advance_limit`] is called.
+    /// The reader's limit is the descriptor's stop position. For an active recording, its polls fail
+    /// with [`ReadError::Active`] until [`Self::follow`] or [`Self::advance_limit`] has given it one.
     ///
     /// # Errors
     /// [`ReadError::Descriptor`] or [`ReadError::Position`]. Files are opened only by a poll.
@@ -94,6 +96,7 @@ impl RecordingReader {
                 directory: archive_dir.into(),
                 position,
                 limit: stop.unwrap_or(position),
+                lacks_limit: stop.is_none(),
                 verified: position,
                 live: None,
                 segment: None,
@@ -142,7 +145,7 @@ impl RecordingReader {
     /// [`ReadError::Position`] if the position is before the recording or is not aligned.
     pub fn advance_limit(&mut self, position: i64) -> Result<(), ReadError> {
         check_position(&self.cursor.recording, position, i64::MAX)?;
-        self.cursor.limit = self.cursor.limit.max(position);
+        self.cursor.advance_limit(position);
         Ok(())
     }
 
@@ -153,14 +156,14 @@ impl RecordingReader {
 
     /// Returns whether everything up to the current limit is consumed.
     pub fn is_at_limit(&self) -> bool {
-        self.cursor.position >= self.cursor.limit
+        self.cursor.position >= self.cursor.limit && !self.cursor.lacks_limit
     }
 
     /// Reads at most `fragment_limit` fragments and passes complete messages to the handler.
     /// Returns the number of fragments read. A poll also ends at the end of a segment file.
     ///
     /// # Errors
-    /// [`ReadError::Open`] or [`ReadError::Damaged`]. The fragments before the failed one have been
+    /// [`ReadError::Active`], [`ReadError::Open`] or [`ReadError::Damaged`]. The fragments before the failed one have been
     /// delivered, and another poll tries that one again.
     #[inline]
     pub fn poll(
@@ -237,9 +240,13 @@ impl RecordingReader {
 }
 
 impl Cursor {
+    fn advance_limit(&mut self, position: i64) {
+        (self.limit, self.lacks_limit) = (self.limit.max(position), false);
+    }
+
     fn read_live_position(&mut self) {
         match self.live.as_ref().and_then(RecPos::recorded) {
-            Some(recorded) => self.limit = self.limit.max(recorded.position()),
+            Some(recorded) => self.advance_limit(recorded.position()),
             None => self.live = None,
         }
     }
@@ -255,7 +262,9 @@ impl Cursor {
     ) -> Result<usize, ReadError> {
         self.read_live_position();
         let end = self.limit.min(limit_position);
-        if self.position >= end {
+        if self.lacks_limit {
+            return Err(ReadError::Active(self.recording.id));
+        } else if self.position >= end {
             return Ok(0);
         }
         // The segment is put back only on success, so that a retry maps the file again.

@@ -44,6 +44,8 @@ pub(crate) struct Recordings {
     /// The hold on the sender of a driver that stops together with the archive.
     send_hold: Option<SendHold>,
     drained_by_ns: Option<i64>,
+    /// Whether a recording has been refused since the limit was reached.
+    is_refusing: bool,
 }
 
 /// How a recording becomes active.
@@ -66,11 +68,18 @@ impl Recordings {
             names,
             send_hold,
             drained_by_ns: None,
+            is_refusing: false,
         }
     }
 
     pub(super) fn subscriptions(&self) -> &Subscriptions {
         &self.subscriptions
+    }
+
+    /// Returns whether a recording has been refused for the limit `max`, and the next one would be too.
+    pub(super) fn is_refusing(&mut self, max: usize) -> bool {
+        self.is_refusing &= self.recorders.len() >= max;
+        self.is_refusing
     }
 
     pub(super) fn recorders(&self) -> &Recorders {
@@ -87,12 +96,7 @@ impl Recordings {
         stream: &RecordedStream<'_>,
         services: &Services,
     ) -> Result<(), Refusal> {
-        let max = services.settings.max_concurrent_recordings;
-        if self.recorders.len() >= max {
-            let reason = format!("max concurrent recordings reached {max}");
-            return Err(Refusal::new(ErrorCode::MaxRecordings, reason));
-        }
-        self.must_have_storage(services)?;
+        self.must_have_capacity(services)?;
         let added = self
             .subscriptions
             .add(client_request, stream, None, &services.aeron);
@@ -108,11 +112,7 @@ impl Recordings {
         services: &Services,
         segments: &Segments,
     ) -> Result<i64, Refusal> {
-        let max = services.settings.max_concurrent_recordings;
-        if self.recorders.len() >= max {
-            let reason = format!("max concurrent recordings reached at {max}");
-            return Err(Refusal::new(ErrorCode::MaxRecordings, reason));
-        }
+        self.must_have_capacity(services)?;
         let recording = services.store.recording(id)?;
         if recording.stream_id != stream.stream_id {
             let reason = format!(
@@ -122,7 +122,6 @@ impl Recordings {
             return Err(Refusal::new(ErrorCode::UnknownRecording, reason));
         }
         self.must_be_extensible(id, segments)?;
-        self.must_have_storage(services)?;
         self.subscriptions
             .add(client_request, stream, Some(id), &services.aeron)
     }
@@ -132,8 +131,15 @@ impl Recordings {
         self.subscriptions.expect_overlap(subscription_id, overlap);
     }
 
-    /// Fails if free disk space is at or below the threshold. Succeeds if it cannot be determined.
-    fn must_have_storage(&self, services: &Services) -> Result<(), Refusal> {
+    /// Fails if the limit of active recordings is reached, or if the free disk space is known to be at
+    /// or below the threshold.
+    fn must_have_capacity(&mut self, services: &Services) -> Result<(), Refusal> {
+        let max = services.settings.max_concurrent_recordings;
+        self.is_refusing = self.recorders.len() >= max;
+        if self.is_refusing {
+            let reason = format!("max concurrent recordings reached at {max}");
+            return Err(Refusal::new(ErrorCode::MaxRecordings, reason));
+        }
         let threshold = services.settings.low_storage_space_threshold.0;
         if threshold > 0
             && let Ok(usable) = self.names.free_bytes(&services.context.dir)
@@ -288,10 +294,13 @@ impl Recordings {
         image: Image,
         services: &mut Services,
     ) {
+        let capacity = self.must_have_capacity(services);
         let Some(order) = self.subscriptions.open_order(subscription_id) else {
             return;
         };
-        let added = new_recording(order, &image, services).and_then(|new| services.store.add(new));
+        let added = capacity
+            .and_then(|()| new_recording(order, &image, services))
+            .and_then(|new| services.store.add(new));
         self.begin(subscription_id, image, added, Run::New, services);
     }
 
@@ -318,6 +327,7 @@ impl Recordings {
         let checked = self.check_extension(id, &image, services, segments);
         let extended = checked
             .map(drop)
+            .and_then(|()| self.must_have_capacity(services))
             .and_then(|()| services.store.edit_run(|catalog| catalog.extended(id, by)));
         let (entry, run) = (
             extended.map(|mark| (id, mark)),
@@ -380,11 +390,11 @@ impl Recordings {
     }
 
     /// Gives an image that is not recorded back to its subscription, and stops the subscription if
-    /// its client has asked for that.
+    /// its client has asked for that and it records no other image.
     fn release_image(&mut self, subscription_id: i64, image: Image) {
         self.subscriptions.leave_unrecorded(subscription_id, image);
         let order = self.subscriptions.order(subscription_id);
-        if order.is_some_and(|order| order.auto_stop) {
+        if order.is_some_and(|it| it.auto_stop) && !self.recorders.reads_from(subscription_id) {
             self.stop_subscription(subscription_id);
         }
     }

@@ -233,6 +233,12 @@ impl Recorders {
         active.any(|one| one.subscription_id == subscription_id)
     }
 
+    /// Like [`Self::records_from`], but without the recordings that have given their images back.
+    pub(super) fn reads_from(&self, subscription_id: i64) -> bool {
+        let mut active = self.active.iter();
+        active.any(|one| one.subscription_id == subscription_id && one.ending.is_none())
+    }
+
     /// Returns the state of the image that is recorded from a subscription.
     pub(crate) fn image_progress(&self, subscription_id: i64) -> Option<ImageProgress> {
         let mut active = self.active.iter();

@@ -22,7 +22,7 @@ pub(crate) struct RecordedStream<'a> {
     pub(crate) channel: &'a str,
     pub(crate) stream_id: i32,
     pub(crate) location: SourceLocation,
-    /// Whether the subscription stops when its first recording ends.
+    /// Whether the subscription stops when its last recording ends.
     pub(crate) auto_stop: bool,
 }
 
@@ -177,6 +177,7 @@ impl Subscriptions {
             let reason = format!("recording exists for streamId={stream_id} channel={text}");
             return Err(Refusal::new(ErrorCode::ActiveSubscription, reason));
         }
+        let stripped = channel::for_catalog(text)?;
         let recorded = channel::recorded(&uri, stream.location == SourceLocation::Local)?;
         let handlers = ImageHandlers::default();
         let pending = aeron.async_add_subscription(&recorded.to_string(), stream_id, handlers)?;
@@ -185,7 +186,7 @@ impl Subscriptions {
             order: RecordingOrder {
                 client_request,
                 original: text.to_owned(),
-                stripped: channel::stripped(&uri)?.to_string(),
+                stripped,
                 extends,
                 auto_stop: stream.auto_stop,
             },

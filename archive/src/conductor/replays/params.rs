@@ -106,6 +106,7 @@ impl<'a> ReplayParams<'a> {
         let is_repaired = services.has_repairer && !is_snapshot(&recording.original_channel);
         Ok(ReplaySettings {
             directory: context.dir.clone(),
+            signals_eos: channel.get(keys::EOS) != Some("false"),
             channel: channel.to_string(),
             stream_id: self.stream_id,
             position: begin,

@@ -7,7 +7,7 @@ use std::{
     thread,
 };
 
-use taranis::archive::{Archive, ArchiveContext};
+use taranis::archive::{Archive, ArchiveContext, RecordingCursor};
 use taranis::client::{Client, Context, Handlers};
 use taranis_runtime::testing::{TIMEOUT, free_ports, until};
 
@@ -61,7 +61,7 @@ impl Process {
 #[derive(Default)]
 struct Ticks {
     next: i64,
-    position: i64,
+    cursor: Option<RecordingCursor>,
 }
 
 impl Ticks {
@@ -69,10 +69,14 @@ impl Ticks {
         let tick = line
             .split_once("tick ")
             .and_then(|it| it.1.split_once(" ends at "));
-        if let Some((tick, position)) = tick {
+        if let Some((tick, cursor)) = tick {
             assert_eq!(tick.parse(), Ok(self.next));
-            (self.next, self.position) = (self.next + 1, position.parse().unwrap());
+            (self.next, self.cursor) = (self.next + 1, Some(cursor.parse().unwrap()));
         }
+    }
+
+    fn position(&self) -> i64 {
+        self.cursor.unwrap().position()
     }
 
     /// Reads until the reader has joined the live stream, and has had 100 ticks from it.
@@ -107,7 +111,7 @@ fn a_reader_gets_each_tick_once_although_every_process_is_killed() {
         let first: i64 = publisher.after("publishing from tick ").parse().unwrap();
         (publisher, first)
     };
-    let read_from = |position| Process::start(&place, &format!("read {control} {position}"));
+    let read_from = |cursor| Process::start(&place, &format!("read {control} {cursor}"));
     // Waits until the only recording has reached a position.
     let until_recorded = |position| {
         let client = Client::launch(Context::new(place.shm.join("driver")), Handlers::default());
@@ -134,12 +138,12 @@ fn a_reader_gets_each_tick_once_although_every_process_is_killed() {
     ticks.follow(&reader);
 
     ticks.kill(reader);
-    until_recorded(ticks.position + 6_400);
-    let mut reader = read_from(ticks.position);
+    until_recorded(ticks.position() + 6_400);
+    let mut reader = read_from(ticks.cursor.unwrap());
     ticks.follow(&reader);
 
     let recorded = ticks.next;
-    until_recorded(ticks.position);
+    until_recorded(ticks.position());
     archive.kill();
     // The driver has died with the archive, so its clients end.
     for process in [&mut publisher, &mut reader] {
@@ -150,8 +154,8 @@ fn a_reader_gets_each_tick_once_although_every_process_is_killed() {
     let (mut publisher, first) = publish();
     assert!(first >= recorded, "{first}");
     // The reader may have had ticks that were not recorded yet.
-    until_recorded(ticks.position);
-    let reader = read_from(ticks.position);
+    until_recorded(ticks.position());
+    let reader = read_from(ticks.cursor.unwrap());
     ticks.follow(&reader);
 
     ticks.kill(reader);
