@@ -32,7 +32,7 @@ pub(crate) fn request_vote(
             return state;
         }
         Code::Closed => return request_in_term(state, turn, member, request, keep),
-        Code::Canvass if !turn.common.writes.is_empty() => {
+        Code::Canvass if !turn.common.writes.is_empty() || turn.is_too_early(request) => {
             turn.common.deferred_vote_request = Some((*request, turn.now()));
             return state;
         }
@@ -140,8 +140,25 @@ impl StepContext<'_> {
     /// whole term, so it counts only while its ballot may last.
     pub(super) fn take_vote_request(&mut self) -> Option<RequestVote> {
         let is_awaited = self.has_vote_request();
-        let (request, _) = self.common.deferred_vote_request.take()?;
+        let (request, _) = self.common.deferred_vote_request?;
+        if is_awaited && self.is_too_early(&request) {
+            return None;
+        }
+        self.common.deferred_vote_request = None;
         is_awaited.then_some(request)
+    }
+
+    /// Returns whether a new member would abstain only because the request has overtaken another voter's canvass.
+    /// It does not wait for one that it has reported as missing.
+    fn is_too_early(&self, request: &RequestVote) -> bool {
+        let common = &*self.common;
+        let candidate = common.index_of(request.candidate_member_id);
+        let is_unheard = |it| Some(it) != candidate && common.evidence_at_stamp(it).is_none();
+        request.log_leadership_term_id < 0
+            && common.is_new()
+            && common.impaired.is_some_and(|it| !it.is_reported)
+            && self.majority_wins()
+            && common.other_voters().any(is_unheard)
     }
 
     pub(super) fn has_vote_request(&self) -> bool {

@@ -215,9 +215,12 @@ pub(crate) struct Common {
     pub(crate) since_ns: i64,
     /// When the current state last sent its periodic message.
     pub(crate) sent_ns: Option<i64>,
-    /// The backoff before a member whose attempts have failed becomes a candidate or follower
-    /// again. It still canvasses and votes meanwhile, because the others may need it for a quorum.
+    /// The backoff before a member whose attempts have failed becomes a candidate again. It still
+    /// canvasses and votes meanwhile, because the others may need it for a quorum.
     pub(crate) backoff: RetryBackoff,
+    /// The term of the last failure, and the backoff before the member follows in it again. The cause
+    /// may have been that term's leader, so it does not delay a later one.
+    pub(crate) term_backoff: Option<(i64, RetryBackoff)>,
     /// The completion ids (tickets) of the pending writes to the term history.
     pub(crate) writes: Vec<Ticket>,
     next_ticket: u32,
@@ -319,6 +322,7 @@ impl Common {
             since_ns: now_ns,
             sent_ns: None,
             backoff: backoff(settings),
+            term_backoff: None,
             writes: Vec::with_capacity(8),
             next_ticket: 0,
             term_history: recovered.term_history,
@@ -500,7 +504,7 @@ const LONGEST_PAUSE_NS: i64 = 5_000_000_000;
 
 /// Returns the backoff for failed attempts. The first retry is immediate if there are other
 /// members, because they may be waiting for this one.
-const fn backoff(settings: &Settings) -> RetryBackoff {
+pub(super) const fn backoff(settings: &Settings) -> RetryBackoff {
     let first_ns = settings.election_status_interval_ns;
     match settings.members.len() {
         1 => RetryBackoff::new(first_ns, LONGEST_PAUSE_NS),

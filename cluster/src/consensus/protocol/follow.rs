@@ -265,7 +265,8 @@ fn consider(
 ) -> State {
     let code = state.code();
     let is_writing = !turn.common.writes.is_empty();
-    if is_writing || !turn.may_follow(leader, message.leadership_term_id) || !turn.may_try() {
+    let term = message.leadership_term_id;
+    if is_writing || !turn.may_follow(leader, term) || !turn.may_try_in(term) {
         return state;
     }
     if turn

@@ -41,7 +41,7 @@ pub(crate) struct Impaired {
     /// The known commit position of data that this node has found missing, and waits for.
     pub(super) missing_data: Option<i64>,
     clearing_flag: Option<Ticket>,
-    is_reported: bool,
+    pub(super) is_reported: bool,
 }
 
 impl Impaired {

@@ -15,8 +15,8 @@ impl StepContext<'_> {
     /// Makes Java leaders of outdated terms step down (09 §19.4 P 5).
     ///
     /// A Java leader that is elected but has no quorum leads forever, and vetoes every candidate
-    /// with a worse log. It ignores a member's promise (the lowest term that the member will still
-    /// take part in), but reacts to a later term in a `CanvassPosition` (before its first append)
+    /// with a worse log. Up to 1.54.2, it ignores a member's promise (the lowest term that the member will
+    /// still take part in), but reacts to a later term in a `CanvassPosition` (before its first append)
     /// or a `CommitPosition` (after it). Both are sent with position 0, so they make no claim about
     /// log data.
     pub(crate) fn depose_java(&mut self) {

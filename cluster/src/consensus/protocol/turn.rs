@@ -3,7 +3,7 @@
 
 use super::{
     Fatal, Outcome,
-    common::{Catchup, Common, Startup},
+    common::{Catchup, Common, Startup, backoff},
     edges::Code,
     effect::{Effect, Effects, Role, Ticket, To},
     facts::StepInputs,
@@ -117,7 +117,7 @@ impl StepContext<'_> {
             code.name()
         );
         if reason.is_failure() {
-            self.common.backoff.failed(self.now());
+            self.back_off();
         }
         self.common.since_ns = self.now();
         self.common.sent_ns = None;
@@ -182,6 +182,21 @@ impl StepContext<'_> {
         let mut init = Init::new(Stage::Prepare, None);
         init.has_failed = reason.is_failure() && self.common.is_only_voter();
         self.enter(from, State::Init(init), reason)
+    }
+
+    fn back_off(&mut self) {
+        let (term, now_ns) = (self.common.leadership_term_id, self.now());
+        let earlier = self.common.term_backoff.filter(|it| it.0 == term);
+        let mut in_term = earlier.map_or_else(|| backoff(self.facts.settings), |it| it.1);
+        in_term.failed(now_ns);
+        self.common.term_backoff = Some((term, in_term));
+        self.common.backoff.failed(now_ns);
+    }
+
+    /// Returns whether the backoff after failed attempts to follow in `term` has elapsed.
+    pub(super) fn may_try_in(&self, term: i64) -> bool {
+        let mut failures = self.common.term_backoff.iter();
+        failures.all(|(failed, backoff)| *failed < term || backoff.is_due(self.now()))
     }
 
     /// Returns whether the backoff after failed attempts has elapsed.
