@@ -469,3 +469,61 @@ fn an_insecure_cluster_has_no_keys_and_its_scripts_and_new_members_work_without_
         assert!(settings.contains("\nmode = \"off\"\n"), "{settings}");
     }
 }
+
+/// Starts two clusters of one member, `live` and `staging`, that have the same admin. Returns their endpoints too.
+fn live_and_staging(site: &Site, test: u32) -> ([Killed; 2], [String; 2]) {
+    let [live, staging, _] = hosts(test);
+    let init = format!("{INIT} --insecure --data-dir \"$PWD\"/data");
+    site.run(&format!("{init}/live --hosts {live} --into live"));
+    site.run(&format!(
+        "{init}/staging --hosts {staging} --admins live/node-0/admins --into staging"
+    ));
+    let nodes = ["live", "staging"].map(|name| {
+        let node = site.start(name, &format!("taranis node --config {name}/node-0"));
+        site.await_output(&format!("{name}/client/run taranis auction bid"), "bid 1: ");
+        node
+    });
+    (nodes, [live, staging].map(|host| format!("{host}:9002")))
+}
+
+#[test]
+fn a_command_reaches_no_other_cluster_than_the_one_that_was_named() {
+    let site = Site::new("production-two-clusters");
+    let (nodes, [live, staging]) = live_and_staging(&site, 8);
+    let refuses = |line: &str, reason: &str| {
+        let (status, output) = site.execute(line);
+        assert!(
+            status > Some(0) && output.contains(reason),
+            "{line}\n{output}"
+        );
+    };
+    let on_live = format!("AERON_DIR={}", site.shm.join("live").display());
+    let variable = |endpoint: &str| format!("AERON_CLUSTER_INGRESS_ENDPOINTS=0={endpoint}");
+    for command in ["snapshot", "scrub", "validate", "members"] {
+        let line = format!("{on_live} {} taranis cluster {command}", variable(&staging));
+        refuses(&line, "belongs to another cluster");
+    }
+    let both =
+        format!("live/admin/run taranis cluster snapshot --timeout 5 --endpoints {live},{staging}");
+    refuses(&both, "belong to different clusters");
+    let silent = both
+        .replace(&staging, "127.0.0.1:9")
+        .replace("timeout 5", "timeout 1");
+    refuses(&silent, "only 1 of the 2 endpoints");
+
+    site.run(&format!(
+        "{on_live} TARANIS_ADMIN_CREDENTIALS=$(cat live/admin/credentials) staging/admin/run taranis cluster snapshot"
+    ));
+    site.run(&format!(
+        "{on_live} {} taranis cluster validate",
+        variable(&live)
+    ));
+    for (name, count) in [("live", "snapshots 0"), ("staging", "snapshots 1")] {
+        let health = format!(
+            "taranis health --aeron-dir {}",
+            site.shm.join(name).display()
+        );
+        site.await_output(&health, count);
+    }
+    stop(nodes);
+}

@@ -14,11 +14,9 @@ use termion::input::TermRead as _;
 use super::{CLI, refused};
 use crate::{
     cli::remote::parse_endpoint,
-    node::{NodeError, NodeSettings},
+    client::{ENDPOINTS_VARIABLE, endpoints_from_env},
+    node::{NodeError, NodeSettings, checks::listeners::look_up},
 };
-
-/// The variable that stands in for `--endpoints`.
-pub(crate) const ENDPOINTS_VARIABLE: &str = "AERON_CLUSTER_INGRESS_ENDPOINTS";
 
 /// The flags for a cluster's endpoints, the user and the keys.
 #[derive(Debug, Args)]
@@ -58,6 +56,16 @@ impl Endpoint {
             .split_once('=')
             .and_then(|(id, _)| id.trim().parse().ok());
         parse_endpoint(text).map(|address| Self { id, address })
+    }
+
+    /// Returns whether `other` is this endpoint, by its text or by its address.
+    pub(crate) fn is(&self, other: &str) -> bool {
+        self.address == other || look_up(other).is_some_and(|it| look_up(&self.address) == Some(it))
+    }
+
+    /// Returns the endpoints in the variable, which stands in for `--endpoints`.
+    pub(crate) fn supplied() -> Result<Vec<Self>, NodeError> {
+        Self::parse_all(ENDPOINTS_VARIABLE, &endpoints_from_env(""))
     }
 
     /// Parses a list, which comes from `source`.

@@ -13,7 +13,7 @@ pub use self::{
 };
 pub(crate) use self::{
     connection::DriverFlag,
-    flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
+    flags::{ClusterFlags, Endpoint},
 };
 use crate::{node::NodeError, program::CliOutput};
 

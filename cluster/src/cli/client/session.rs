@@ -5,10 +5,10 @@ use std::{fmt::Display, process::ExitCode};
 use clap::{ArgGroup, Args};
 use taranis_runtime::{clock::Now, config::Nanos};
 
-use super::{ClusterFlags, Connection, DriverFlag, ENDPOINTS_VARIABLE, Endpoint, refused};
+use super::{ClusterFlags, Connection, DriverFlag, Endpoint, refused};
 use crate::{
     client::{
-        ClusterClient, ClusterContext, ClusterError, ClusterSession, Connect,
+        ClusterClient, ClusterContext, ClusterError, ClusterSession, Connect, ENDPOINTS_VARIABLE,
         connection::egress::egress_towards,
     },
     node::NodeError,
@@ -75,7 +75,7 @@ impl SessionFlags {
         let defaults = ClusterContext {
             message_timeout: Nanos(timeout.0.min(ATTEMPT_NS)),
             request_timeout: timeout,
-            ..ClusterContext::default()
+            ..ClusterContext::new(self.cluster.endpoints().unwrap_or_default())
         };
         let mut context = defaults
             .with_env()
@@ -83,9 +83,7 @@ impl SessionFlags {
         if let Some(credentials) = self.cluster.credentials("TARANIS_CLUSTER_CREDENTIALS")? {
             context.credentials = credentials;
         }
-        if let Some(endpoints) = self.cluster.endpoints() {
-            context.ingress_endpoints = endpoints;
-        } else if context.ingress_endpoints.is_empty() && context.ingress_channel.is_empty() {
+        if context.ingress_endpoints.is_empty() && context.ingress_channel.is_empty() {
             "0=localhost:9002".clone_into(&mut context.ingress_endpoints);
         }
         if let Some(channel) = &self.egress_channel {

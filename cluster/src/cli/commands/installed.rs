@@ -6,7 +6,8 @@ use std::{
 };
 
 use crate::{
-    cli::commands::CLI,
+    cli::{client::Endpoint, commands::CLI},
+    consensus::members::Member,
     node::{
         Flag, NodeError, NodeSettings,
         settings::config_dir::{BACKUP_FILE, PACKAGED_SETTINGS, settings_file},
@@ -67,7 +68,7 @@ impl Installed {
         ANNOUNCED.call_once(|| CLI.note(&text));
     }
 
-    /// Returns the installed node and its settings file, unless variables describe another node.
+    /// Returns the installed node and its settings file, unless variables describe another node or cluster.
     fn with_settings() -> Option<(Self, PathBuf)> {
         let of_variables = NodeSettings::read(&[], system_environment, &[]).ok()?;
         let places = |it: NodeSettings| {
@@ -79,8 +80,9 @@ impl Installed {
                 context.members,
             )
         };
-        let is_other = places(of_variables) != places(NodeSettings::default());
         let file = settings_file(SETTINGS_DIR.as_ref());
+        let is_other =
+            places(of_variables) != places(NodeSettings::default()) || is_of_other_cluster(&file);
         // The package's own settings count once they have run.
         let is_unused = read_text(&file).is_ok_and(|it| it == PACKAGED_SETTINGS)
             && !may_exist(&Path::new(STATE_DIR).join("cluster"));
@@ -99,6 +101,15 @@ impl Installed {
     }
 }
 
+/// Returns whether a variable supplies endpoints, and none is of a member in this settings file.
+fn is_of_other_cluster(file: &Path) -> bool {
+    let supplied = Endpoint::supplied().unwrap_or_default();
+    let settings = NodeSettings::read(&[file.to_owned()], |_| None, &[]);
+    let members = settings.ok().and_then(|it| it.cluster.context.members);
+    let is_supplied = |member: &Member| supplied.iter().any(|it| it.is(&member.ingress));
+    !supplied.is_empty() && members.is_some_and(|it| !it.iter().any(is_supplied))
+}
+
 /// Another user's directory may be closed to this one.
 fn may_exist(path: &Path) -> bool {
     path.try_exists().unwrap_or(true)
@@ -107,6 +118,12 @@ fn may_exist(path: &Path) -> bool {
 /// Returns the driver directory from the environment, or else this user's default one.
 pub(crate) fn default_driver_dir() -> Result<PathBuf, NodeError> {
     Ok(NodeSettings::load(&[], system_environment, &[] as &[Flag])?.aeron_dir())
+}
+
+/// Returns whether a variable names the driver directory.
+pub(crate) fn is_driver_dir_set() -> Result<bool, NodeError> {
+    let settings = NodeSettings::read(&[], system_environment, &[])?;
+    Ok(settings.driver.dir.is_some())
 }
 
 /// Returns the driver directory for a command that was given none. Without `AERON_DIR`, that is the first of
@@ -118,11 +135,7 @@ pub(crate) fn driver_dir(nodes: &[Installed]) -> Result<PathBuf, NodeError> {
         Ok(stat) => stat.sample(Now::read()).life == Life::Alive,
         Err(_) => had_driver(dir),
     };
-    if NodeSettings::read(&[], system_environment, &[])?
-        .driver
-        .dir
-        .is_some()
-    {
+    if is_driver_dir_set()? {
         return Ok(default);
     }
     for fits in [&may_run as &dyn Fn(&Path) -> bool, &had_driver] {

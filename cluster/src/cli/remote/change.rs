@@ -34,7 +34,7 @@ impl Remote {
         timeout: Duration,
     ) -> Result<String, NodeError> {
         let (wait, mut progress) = (Wait::of(timeout), Progress::start());
-        self.await_members(wait)?;
+        self.await_cluster(wait)?;
         self.await_leader(wait)?;
         let mut pending = PendingChange::new(changes, self.links.member_ids(), LENGTH_MAX)?;
         self.command_id += 1;

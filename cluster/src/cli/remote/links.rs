@@ -13,7 +13,10 @@ use super::{
     status::{ClusterStatus, Sighting},
 };
 use crate::{
-    admin::{local::LEADER, messages::Report},
+    admin::{
+        local::{LEADER, OperatorError},
+        messages::Report,
+    },
     cli::private_driver::PrivateDriver,
     consensus::protocol::Code,
     module::MemberRole,
@@ -95,6 +98,34 @@ impl Links {
     pub(super) fn has_unanswered(&self) -> bool {
         let mut given = self.links.iter().take(self.context.endpoints.len());
         given.any(|link| link.report().is_none() && link.problem().is_none())
+    }
+
+    /// Returns how many of the endpoints that the user gave are known to be of the members' cluster, and how many
+    /// there are.
+    ///
+    /// # Errors
+    /// Fails if one that is not a member's has answered for another cluster.
+    pub(super) fn confirmed(&self) -> Result<[usize; 2], OperatorError> {
+        let of_members: Vec<_> = self
+            .member_ids()
+            .filter_map(|id| self.index_of(id))
+            .collect();
+        let named = |index: &usize| Some((*index, self.links[*index].report()?.identity()?));
+        let own = of_members.iter().find_map(named);
+        let (mut count, given) = (0, self.context.endpoints.len());
+        for (index, link) in self.links.iter().enumerate().take(given) {
+            let is_listed = self.members.iter().any(|it| it.endpoint == link.endpoint);
+            match own.zip(named(&index)) {
+                _ if is_listed || of_members.contains(&index) => count += 1,
+                Some(((_, ours), (_, theirs))) if ours == theirs => count += 1,
+                Some(((member, _), _)) => {
+                    let (one, other) = (self.links[member].endpoint.clone(), link.endpoint.clone());
+                    return Err(OperatorError::TwoClusters { one, other });
+                }
+                None => {}
+            }
+        }
+        Ok([count, given])
     }
 
     pub(super) fn member_ids(&self) -> impl Iterator<Item = i32> {

@@ -175,7 +175,7 @@ impl Remote {
         let others = Wait::of_ns(OTHERS_NS);
         loop {
             let status = self.links.status();
-            if status.is_complete() || others.is_over() {
+            if self.is_confirmed()? && status.is_complete() || others.is_over() {
                 return Ok(status);
             }
             self.poll()?;
@@ -201,7 +201,7 @@ impl Remote {
     /// As [`Self::status`].
     pub fn await_health(&mut self, timeout: Duration) -> Result<ClusterStatus, NodeError> {
         let (wait, mut progress) = (Wait::of(timeout), Progress::start());
-        self.await_members(wait)?;
+        self.await_cluster(wait)?;
         let mut others = None;
         loop {
             let status = self.links.status();
@@ -267,7 +267,7 @@ impl Remote {
         wait: Wait,
     ) -> Result<(String, i32), NodeError> {
         let mut progress = Progress::start();
-        self.await_members(wait)?;
+        self.await_cluster(wait)?;
         if let Some(id) = only_on {
             self.links.status().check_member(id)?;
         }
@@ -363,6 +363,27 @@ impl Remote {
             progress.update(|| crate::admin::local::progress_of(action.name(), written));
             self.poll()?;
         }
+    }
+
+    /// Waits until a majority of the user's endpoints is known to belong to one cluster. A mistyped one may lead
+    /// to another, which answers first.
+    fn await_cluster(&mut self, wait: Wait) -> Result<(), NodeError> {
+        self.await_members(wait)?;
+        while !self.is_confirmed()? {
+            if wait.is_over() {
+                let [confirmed, given] = self.links.confirmed()?;
+                return Err(OperatorError::UnknownEndpoints { confirmed, given }.into());
+            }
+            self.poll()?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a majority of the user's endpoints is known to belong to the cluster.
+    fn is_confirmed(&self) -> Result<bool, OperatorError> {
+        self.links
+            .confirmed()
+            .map(|[confirmed, given]| confirmed > given / 2)
     }
 
     /// Waits for the first report, which names all members.

@@ -28,6 +28,7 @@ pub fn scrub_members(
     timeout: Duration,
 ) -> Result<(Table, bool), NodeError> {
     let (wait, mut progress) = (Wait::of(timeout), Progress::start());
+    remote.await_cluster(Wait::of(timeout.min(ANSWER)))?;
     let status = remote.status(timeout.min(ANSWER))?;
     let ids = match only {
         Some(id) => status.check_member(id).map(|()| vec![id])?,

@@ -7,6 +7,7 @@ mod help;
 mod init;
 mod inspect;
 mod install;
+mod local_target;
 mod log;
 mod new_directories;
 mod new_nodes;
@@ -20,6 +21,7 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use crate::{
     admin::local::{AdminCommand, Member, MemberChanges, StoppedNode},
+    cli::client::Endpoint,
     cli::commands::CLI,
     node::NodeError,
 };
@@ -140,8 +142,17 @@ struct NodeFlags {
 }
 
 impl NodeFlags {
+    /// Returns the driver directory, unless it is unclear which cluster is meant.
     fn dir(&self) -> Result<PathBuf, NodeError> {
-        crate::cli::commands::stat::driver_dir(self.dir.clone())
+        let dir = crate::cli::commands::stat::driver_dir(self.dir.clone())?;
+        let members = local_target::LocalMembers::of(&dir);
+        if self.dir.is_none() {
+            members.check_against(&Endpoint::supplied()?, &dir)?;
+        }
+        if self.cluster_id.is_none() {
+            members.check_alone(&dir)?;
+        }
+        Ok(dir)
     }
 
     fn timeout(&self) -> Duration {

@@ -6,14 +6,15 @@ use clap::Args;
 use taranis_runtime::{config::system_environment, signals::Signals};
 use taranis_transport::security::Secret;
 
-use super::NodeFlags;
+use super::{NodeFlags, local_target::LocalMembers};
 use crate::{
-    admin::{CREDENTIALS_VARIABLE, local::Member},
+    admin::CREDENTIALS_VARIABLE,
     cli::{
-        client::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint, refused},
+        client::{ClusterFlags, Endpoint, refused},
         commands::installed,
         remote::{Remote, RemoteContext},
     },
+    client::ENDPOINTS_VARIABLE,
     node::{NodeError, NodeSettings},
 };
 
@@ -32,8 +33,8 @@ pub(super) struct RemoteFlags {
 }
 
 impl RemoteFlags {
-    /// Returns whether the command goes over the network instead of through the node's driver. The
-    /// variable counts only if the command could not go through a driver.
+    /// Returns whether the command goes over the network instead of through the node's driver. With the
+    /// variable, it goes through a driver only to a member that the variable names.
     pub(super) fn is_used(&self, node: &NodeFlags) -> Result<bool, NodeError> {
         let needs_network = self.cluster.has_user()
             || self.cluster.has_key()
@@ -45,19 +46,21 @@ impl RemoteFlags {
         if needs_network || self.cluster.endpoints().is_some() {
             return Ok(true);
         }
-        let is_set = system_environment(ENDPOINTS_VARIABLE).is_some_and(|it| !it.is_empty());
-        // The variable takes precedence over an installed node.
-        let local = installed::default_driver_dir;
-        Ok(is_set && node.dir.is_none() && Member::find(&local()?, node.cluster_id).is_err())
+        if node.dir.is_some() {
+            return Ok(false);
+        }
+        let (supplied, dir) = (Endpoint::supplied()?, installed::default_driver_dir()?);
+        let members = LocalMembers::of(&dir);
+        if installed::is_driver_dir_set()? {
+            members.check_against(&supplied, &dir)?;
+        }
+        Ok(!supplied.is_empty() && !members.is_among(&supplied))
     }
 
     fn addresses(&self) -> Result<Vec<String>, NodeError> {
         let endpoints = match self.cluster.endpoints() {
             Some(text) => Endpoint::parse_all("--endpoints", &text)?,
-            None => Endpoint::parse_all(
-                ENDPOINTS_VARIABLE,
-                &system_environment(ENDPOINTS_VARIABLE).unwrap_or_default(),
-            )?,
+            None => Endpoint::supplied()?,
         };
         if endpoints.is_empty() {
             return Err(refused(format!(

@@ -246,6 +246,12 @@ impl Production<'_> {
             ),
             false => "export TARANIS_ENCRYPTION=off".to_owned(),
         };
+        // The driver that it names may be that of another cluster's member.
+        let driver = if name == "admin" {
+            "unset AERON_DIR\n"
+        } else {
+            ""
+        };
         format!(
             r#"#!/bin/sh
 # Runs a command with the cluster's endpoints and the files in this directory.
@@ -254,7 +260,7 @@ dir=$(readlink -f -- "$0") || exit
 dir=${{dir%/*}}
 export AERON_CLUSTER_INGRESS_ENDPOINTS='{endpoints}'
 {encryption}
-{credentials}exec "$@"
+{driver}{credentials}exec "$@"
 "#
         )
     }

@@ -11,7 +11,7 @@ use self::{
 };
 use crate::{
     admin::{
-        local::{self, OperatorError, ago, integrity::Integrity, size},
+        local::{self, OperatorError, ago, full_tables, integrity::Integrity, size},
         messages::{Peer, Report},
         output::{Cell, Table, bytes},
     },
@@ -96,11 +96,13 @@ impl Health {
             report.member_problem,
             report.timer_problem,
             report.purge_problem,
+            report.limit_problem,
         ];
         let history = Problem::of(report.history_problem).filter(|it| !it.withholds_readiness());
         let problems = values.into_iter().filter_map(Problem::of).chain(history);
         let damage = report.integrity().and_then(Integrity::problem);
-        let others = damage.into_iter().chain(report.output_gap().problem());
+        let full = full_tables(report.refuses_recordings, report.has_all_counters);
+        let others = (damage.into_iter().chain(report.output_gap().problem())).chain(full);
         let disk = report.free_bytes.map(full_disk).into_iter();
         for problem in disk.chain(problems.map(|it| it.to_string())).chain(others) {
             let separator = if self.detail.is_empty() { "" } else { "; " };
