@@ -388,6 +388,8 @@ tests:
         values: 1x19
       - series: 'taranis_cluster_problem{job="taranis", instance="a", area="purges", cause="member_behind"}'
         values: 1x19
+      - series: 'taranis_cluster_problem{job="taranis", instance="a", area="limits", cause="callers_full"}'
+        values: 1x19
       - series: 'taranis_cluster_problem{job="taranis", instance="a", area="timers", cause="cluster_time_ahead"}'
         values: 1x19
       - series: 'taranis_cluster_problem{job="taranis", instance="a", area="members", cause="duplicate_member"}'
@@ -410,6 +412,14 @@ tests:
           - exp_labels: {severity: warning, job: "taranis", instance: "a", area: "purges", cause: "member_behind"}
             exp_annotations:
               summary: "a does not purge its log: member_behind."
+              action: Run taranis cluster status, which says what to check.
+      - {eval_time: 0m, alertname: TaranisRefusesClients, exp_alerts: []}
+      - eval_time: 16m
+        alertname: TaranisRefusesClients
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "a", area: "limits", cause: "callers_full"}
+            exp_annotations:
+              summary: "a refuses new clients: callers_full."
               action: Run taranis cluster status, which says what to check.
       - {eval_time: 0m, alertname: TaranisClockWrong, exp_alerts: []}
       - eval_time: 16m

@@ -52,6 +52,14 @@ groups:
           summary: "{{ $labels.instance }} does not purge its log: {{ $labels.cause }}."
           action: Run taranis cluster status, which says what to check.
 
+      - alert: TaranisRefusesClients
+        expr: taranis_cluster_problem{area="limits"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses new clients: {{ $labels.cause }}."
+          action: Run taranis cluster status, which says what to check.
+
       - alert: TaranisClockWrong
         expr: taranis_cluster_problem{area="timers"} == 1
         for: 1m

@@ -36,7 +36,7 @@ sbe::messages! {
     }
 
     /// A member's state, and what it knows about the other members.
-    Report<'a> = 1041 version 24, block 276 {
+    Report<'a> = 1041 version 25, block 292 {
         token: i64,
         challenge: i64,
         cluster_id: i32,
@@ -87,6 +87,11 @@ sbe::messages! {
         service_lag: i64,
         /// The free space, if the member's disk is full.
         free_bytes: Option<i64>,
+        /// The value of the problem counter for the limits on clients.
+        limit_problem: i64 = since 25 or 0,
+        refuses_recordings: bool = since 25 or false,
+        /// Whether the driver has no room for another counter.
+        has_all_counters: bool = since 25 or false,
         ;
         members: Group<'a, Peer<'a>>,
         version: &'a str,

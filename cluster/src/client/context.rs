@@ -12,6 +12,8 @@ use taranis_transport::{
 
 use super::{endpoints::Endpoints, error::ClusterError};
 
+/// The variable with a cluster's ingress endpoints.
+pub(crate) const ENDPOINTS_VARIABLE: &str = "AERON_CLUSTER_INGRESS_ENDPOINTS";
 /// The default ingress channel. Its 1 MiB terms allow messages of 128 KiB. The terms are small
 /// because the client has a log buffer for each member while it looks for the leader.
 pub(crate) const INGRESS: &str = "aeron:udp?term-length=1m";
@@ -26,7 +28,7 @@ settings! {
         /// endpoint is inserted into it. If empty, it is `aeron:udp?term-length=1m`.
         pub ingress_channel: String = "", env "AERON_CLUSTER_INGRESS_CHANNEL", allowed "a channel";
         /// The members' ingress endpoints, as comma-separated `id=host:port` entries. Leave it
-        /// empty for multicast or IPC ingress.
+        /// empty for multicast or IPC ingress. The variable counts only if the program names none.
         pub ingress_endpoints: String = "", env "AERON_CLUSTER_INGRESS_ENDPOINTS",
             allowed "id=host:port,… of the members";
         /// The stream id for messages to the cluster.
@@ -75,17 +77,34 @@ impl ClusterContext {
         }
     }
 
-    /// Overrides these settings with the process's environment variables, such as
-    /// `AERON_CLUSTER_INGRESS_ENDPOINTS`.
+    /// Overrides these settings with the process's environment variables, except that no variable leads away from
+    /// a cluster that they name. `AERON_CLUSTER_INGRESS_ENDPOINTS` thus counts only if they name none.
     ///
     /// An `AERON_CLUSTER_EGRESS_CHANNEL` without an address is ignored. It is meant for a member in the same
     /// environment, which reads that variable too.
     ///
     /// # Errors
     /// Returns an error for the first variable with an invalid value.
-    pub fn with_env(mut self) -> Result<Self, ConfigError> {
+    pub fn with_env(self) -> Result<Self, ConfigError> {
+        self.with_variables(system_environment)
+    }
+
+    fn with_variables(
+        mut self,
+        lookup: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, ConfigError> {
+        let (endpoints, ingress_channel) =
+            (self.ingress_endpoints.clone(), self.ingress_channel.clone());
         let egress_channel = self.egress_channel.clone();
-        let faults = apply_env(&mut self, system_environment);
+        let faults = apply_env(&mut self, lookup);
+        let has_address =
+            |channel: &str| ChannelUri::parse(channel).is_ok_and(|it| !lacks_address(&it));
+        if !endpoints.is_empty() || has_address(&ingress_channel) {
+            if endpoints.is_empty() || has_address(&self.ingress_channel) {
+                self.ingress_channel = ingress_channel;
+            }
+            self.ingress_endpoints = endpoints;
+        }
         let is_template =
             |uri: ChannelUri| lacks_address(&uri) && !uri.contains(keys::CONTROL_MODE);
         if ChannelUri::parse(&self.egress_channel).is_ok_and(is_template) {
@@ -123,6 +142,13 @@ impl ClusterContext {
     }
 }
 
+/// Returns the endpoints that a deployment supplies in `AERON_CLUSTER_INGRESS_ENDPOINTS`, as the script
+/// `client/run` does, or `fallback` if it supplies none.
+pub fn endpoints_from_env(fallback: &str) -> String {
+    let supplied = system_environment(ENDPOINTS_VARIABLE).filter(|it| !it.trim().is_empty());
+    supplied.unwrap_or_else(|| fallback.to_owned())
+}
+
 fn lacks_address(uri: &ChannelUri) -> bool {
     let addresses = [keys::ENDPOINT, keys::CONTROL, keys::TAGS];
     uri.is_udp() && !addresses.iter().any(|key| uri.contains(key))
@@ -131,6 +157,34 @@ fn lacks_address(uri: &ChannelUri) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_variable_leads_away_from_a_cluster_that_the_program_names() {
+        let (own, other, small) = ("0=own:1", "0=other:1", "aeron:udp?term-length=64k");
+        let group = "aeron:udp?endpoint=224.0.1.1:1";
+        for (named, variable, expected) in [
+            (["", ""], small, [other, small]),
+            (["", ""], "aeron:ipc", [other, "aeron:ipc"]),
+            ([own, ""], small, [own, small]),
+            ([own, ""], "aeron:ipc", [own, ""]),
+            ([own, ""], group, [own, ""]),
+            (["", "aeron:ipc"], small, ["", "aeron:ipc"]),
+            (["", group], "aeron:ipc", ["", group]),
+        ] {
+            let mut context = ClusterContext::new(named[0]);
+            named[1].clone_into(&mut context.ingress_channel);
+            let lookup = |name: &str| match name {
+                ENDPOINTS_VARIABLE => Some(other.to_owned()),
+                "AERON_CLUSTER_INGRESS_CHANNEL" => Some(variable.to_owned()),
+                _ => None,
+            };
+            let context = context.with_variables(lookup).unwrap();
+            assert_eq!(
+                [context.ingress_endpoints, context.ingress_channel],
+                expected
+            );
+        }
+    }
 
     #[test]
     fn defaults_work_on_one_machine_and_elsewhere_the_missing_setting_is_named() {

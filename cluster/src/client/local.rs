@@ -46,6 +46,11 @@ pub(super) fn is_local(channel: &str) -> bool {
     channel.contains(ALIAS)
 }
 
+/// Returns whether a session's responses go to some member's own client.
+pub(crate) fn is_local_egress(channel: &str, stream_id: i32) -> bool {
+    stream_id & !INDEX_MASK == EGRESS_STREAMS && is_local(channel)
+}
+
 /// Returns the IPC channel and stream that replace an ingress channel, if `member_id` is the client's own.
 pub(super) fn ipc_ingress(channel: &str, member_id: i32) -> Option<(String, i32)> {
     let (ipc, names) = over_ipc(channel)?;
@@ -56,7 +61,7 @@ pub(super) fn ipc_ingress(channel: &str, member_id: i32) -> Option<(String, i32)
 /// Returns the IPC channel on which the member `member_id` responds, if the session is of its own client.
 pub(crate) fn ipc_egress(channel: &str, stream_id: i32, member_id: i32) -> Option<String> {
     let (ipc, own_id) = over_ipc(channel)?;
-    (stream_id & !INDEX_MASK == EGRESS_STREAMS && own_id.parse() == Ok(member_id)).then_some(ipc)
+    (is_local_egress(channel, stream_id) && own_id.parse() == Ok(member_id)).then_some(ipc)
 }
 
 /// Returns the IPC form of a channel, and the end of its alias. The term length stays, so that the longest

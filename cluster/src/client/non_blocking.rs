@@ -155,8 +155,13 @@ impl ClusterClient {
 
     /// Returns the id for [`Self::resume`], once [`Self::committed`] is known. Store it before the
     /// first offer.
+    ///
+    /// The cluster forgets a client at its [close](Self::close) unless this has returned its id.
     pub fn caller_id(&self) -> Option<CallerId> {
-        self.committed().and(self.machine.numbering()?.caller.id())
+        let numbering = self.machine.numbering()?;
+        let id = self.committed().and_then(|_| numbering.caller.id())?;
+        numbering.window.as_ref()?.is_id_read.get_or_init(|| ());
+        Some(id)
     }
 
     /// Returns the current session, or `None` while the client is connecting.
@@ -341,8 +346,8 @@ impl ClusterClient {
         if let Some(reconnection) = self.machine.take_reconnection() {
             handler(ClientEvent::Reconnected(&reconnection));
         }
-        let window = self.machine.latest_session().and_then(|it| it.window());
-        if let Some(lost) = window.and_then(|it| it.lost.take()) {
+        let mut window = self.machine.latest_session().and_then(|it| it.window());
+        while let Some(lost) = window.as_mut().and_then(|it| it.take_lost()) {
             let [first, last] = [*lost.start(), *lost.end()].map(i64::cast_unsigned);
             handler(ClientEvent::ResponsesLost { first, last });
         }

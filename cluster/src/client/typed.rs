@@ -106,6 +106,14 @@ pub fn take_replies(client: &mut ClusterClient, mut handler: impl FnMut(u64, Res
     });
 }
 
+/// Returns the number of a window's requests that all services have passed, so that no outcome of one is to come.
+pub fn passed(client: &ClusterClient) -> u64 {
+    let window = client.machine.numbering().and_then(|it| it.window.as_ref());
+    window
+        .and_then(|it| it.received())
+        .map_or(0, i64::cast_unsigned)
+}
+
 /// Returns the client of a consumer, and the id of the service that it reads.
 pub const fn client_of_consumer(consumer: &mut Consumer) -> (&mut ClusterClient, i32) {
     (&mut consumer.client, consumer.service_id)

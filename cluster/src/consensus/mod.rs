@@ -8,6 +8,7 @@ pub(crate) mod checkpoint;
 pub mod codecs;
 pub mod diverged;
 pub(crate) mod dropped;
+pub(crate) mod egress_channel;
 pub(crate) mod evidence;
 pub(crate) mod exactly_once;
 pub(crate) mod identity;

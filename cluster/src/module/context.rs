@@ -117,8 +117,8 @@ settings! {
         /// must not change while the cluster has a log or a snapshot.
         pub time_unit: ClusterTimeUnit = "ms", env "AERON_CLUSTER_CLOCK",
             allowed "ms, us, ns, or io.aeron.cluster.MillisecondClusterClock or NanosecondClusterClock";
-        /// The maximum number of concurrent client sessions. Aeron's `AERON_CLUSTER_MAX_SESSIONS`
-        /// also sets it.
+        /// The maximum number of concurrent client sessions, beside those of the members' own clients.
+        /// Aeron's `AERON_CLUSTER_MAX_SESSIONS` also sets it.
         pub max_sessions: usize = "10", env "AERON_CLUSTER_MAX_CONCURRENT_SESSIONS",
             allowed "a number from 1" if |v: &usize| *v >= 1;
         /// How long a client may be silent before its session is closed.
@@ -140,7 +140,7 @@ settings! {
         pub election_status_interval: Nanos = "100ms", env "AERON_CLUSTER_ELECTION_STATUS_INTERVAL",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
         /// How long a leader that shuts the cluster down waits for silent members, and how long
-        /// they wait for the leader to finish.
+        /// they wait for the leader to finish. A member waits half as long for a hung service.
         pub termination_timeout: Nanos = "10s", env "AERON_CLUSTER_TERMINATION_TIMEOUT",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
         /// Duty cycles of the consensus module that take longer than this are counted.
@@ -203,8 +203,8 @@ settings! {
         /// returns later cannot learn whether its last request was applied.
         pub caller_timeout: Nanos = "600s", env "TARANIS_CLUSTER_CALLER_TIMEOUT",
             allowed "a duration from 1s" if |v: &Nanos| v.0 >= 1_000_000_000;
-        /// The maximum number of exactly-once clients that the cluster remembers. Further ones are
-        /// refused. With 0, all are.
+        /// The maximum number of exactly-once clients that the cluster remembers, beside the members' own.
+        /// Further ones are refused. With 0, all are.
         pub max_callers: usize = "1024", env "TARANIS_CLUSTER_MAX_CALLERS",
             allowed "0 to 65536" if |v: &usize| *v <= 65_536;
     }

@@ -271,6 +271,7 @@ impl RunningMember {
             }
             self.statistics.set_members(all);
             self.statistics.set_backups(all);
+            self.statistics.set_tables(all);
             let stored = all.membership.as_deref().map(Membership::stored);
             let now = Now {
                 epoch_ns: cycle.now.epoch_ns,

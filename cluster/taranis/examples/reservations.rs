@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, env, error::Error, process::ExitCode};
 
-use taranis::cluster::{Rejection, ServiceError};
+use taranis::cluster::{Rejection, ServiceError, endpoints_from_env};
 use taranis::node::{NodeBuilder, NodeSettings};
 use taranis::typed::{Client, Context, Data, Service, Typed};
 use taranis::{CycleStatus, HaltReason, Program};
@@ -60,7 +60,8 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, Box<dyn Error>> {
     if let [_, op, seat, ms] = arguments
         && op == "reserve"
     {
-        Client::<Seats>::connect(ENDPOINTS)?.request(&(seat.parse()?, ms.parse()?))?;
+        Client::<Seats>::connect(&endpoints_from_env(ENDPOINTS))?
+            .request(&(seat.parse()?, ms.parse()?))?;
         return Ok(ExitCode::SUCCESS);
     }
     let program = Program::new(Typed::<Seats>::default);

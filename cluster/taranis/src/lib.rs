@@ -149,9 +149,9 @@ pub mod archive {
         client::{
             Archive, ArchiveContext, ArchiveError, Connect, Descriptor, Incoming, Merge,
             PersistentContext, PersistentError, PersistentEvent, PersistentSubscription, ReadError,
-            Recording, RecordingReader, RecordingSubscription, Replay, ReplayFrom, ReplayLength,
-            ReplayMerge, Replication, ReplicationOptions, Response, ResponseRoute, Session, Signal,
-            StartFrom,
+            Recording, RecordingCursor, RecordingReader, RecordingSubscription, Replay, ReplayFrom,
+            ReplayLength, ReplayMerge, Replication, ReplicationOptions, Response, ResponseRoute,
+            Session, Signal, StartFrom,
         },
         codecs::{ControlResponseCode, RecordingDescriptor, RecordingSignal, SourceLocation},
         recorder::{RecPos, Recorded},
@@ -176,7 +176,7 @@ pub mod cluster {
             AdminResponse, BlockingClient, CallerId, ClientEvent, ClusterClient, ClusterContext,
             ClusterError, ClusterSession, Connect, Consumer, Cursor, Egress, Endpoints, Level,
             Queries, QueryAnswer, QueryOptions, Reconnection, ShutdownHold, State,
-            connection::ClusterConnection,
+            connection::ClusterConnection, endpoints_from_env,
         },
         consensus::{
             codecs::{

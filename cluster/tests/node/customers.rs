@@ -47,9 +47,13 @@ fn a_second_customers_first_bid_counts_from_the_command_and_from_the_tutorials_c
     };
     // The fields are the session, the bid's number, the winner, the price and whether the bid was
     // accepted.
-    for expected in ["3, 0,7, 700, true)", "4, 0,8, 800, true)"] {
-        assert_eq!(await_line(&mut tutorial, "SessionMessage("), expected);
-    }
+    let [first, second] = [" 0,7, 700, true)", " 0,8, 800, true)"].map(|expected| {
+        let line = await_line(&mut tutorial, "SessionMessage(");
+        let (session, rest) = line.split_once(',').unwrap();
+        assert_eq!(rest, expected);
+        session.parse::<i64>().unwrap()
+    });
+    assert_eq!(second, first + 1);
     assert_eq!(nodes.await_bids(4)[0].count, 4);
 }
 

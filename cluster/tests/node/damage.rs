@@ -228,5 +228,7 @@ fn a_member_without_checksums_cannot_scrub() {
         &run(&nodes, tool(&nodes, 0, "", "scrub"), 1).0,
         "integrity.checksums",
     );
-    assert!(!local(&nodes, 0, "stat --prometheus", 0).contains("taranis_archive_"));
+    let metrics = local(&nodes, 0, "stat --prometheus", 0);
+    let metrics = metrics.replace("taranis_archive_recordings", "");
+    assert!(!metrics.contains("taranis_archive_"), "{metrics}");
 }

@@ -1,7 +1,7 @@
 //! The health of a node's archive, member or backup, derived from one sample of the driver's
 //! counters.
 
-use taranis_archive::conductor::inspector::IntegrityCounter;
+use taranis_archive::conductor::{REFUSES_RECORDINGS, inspector::IntegrityCounter};
 use taranis_transport::{
     counters::type_id,
     tools::{
@@ -60,6 +60,14 @@ pub struct Condition {
     pub(crate) phase: Option<&'static str>,
 }
 
+/// Describes the tables of a node's archive and driver that are full.
+pub(crate) fn full_tables(recordings: bool, counters: bool) -> impl Iterator<Item = String> {
+    let recordings = recordings
+        .then_some("refuses new recordings; stop some, or raise archive.max_concurrent_recordings");
+    let counters = counters.then_some("refuses new streams, because the driver has no free counter; raise driver.counters_buffer_length");
+    recordings.into_iter().chain(counters).map(str::to_owned)
+}
+
 impl Condition {
     /// Returns the condition of every archive, member and backup in a sample of a driver's
     /// counters.
@@ -90,6 +98,13 @@ impl Condition {
             }
         };
         let mut all: Vec<_> = sample.counters.iter().filter_map(part).collect();
+        for it in &mut all {
+            let mut refusals = sample.of_type(REFUSES_RECORDINGS);
+            let is_refusing = it.part == "archive" && refusals.any(|it| it.value != 0);
+            for problem in full_tables(is_refusing, sample.counters.len() >= sample.counters_max) {
+                it.state = format!("{}; {problem}", it.state);
+            }
+        }
         all.sort_by_key(|it| it.part);
         all
     }

@@ -112,6 +112,11 @@ impl View {
         ArchiveCounters::used_by(&self.counters, client_id)
     }
 
+    /// Returns whether the driver has no room for another counter.
+    pub(in crate::admin) fn has_all_counters(&self) -> bool {
+        self.counters.iter().count() > self.counters.max_counter_id() as usize
+    }
+
     /// Returns the cluster's counters of a type.
     fn own(&self, type_id: i32) -> impl Iterator<Item = Counter<'_>> {
         let all = self.counters.iter();

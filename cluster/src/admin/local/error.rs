@@ -181,6 +181,29 @@ pub enum OperatorError {
         /// A description of the members that are not healthy.
         members: String,
     },
+    /// The endpoints of a remote command lead to different clusters.
+    #[error(
+        "{one} and {other} belong to different clusters, so nothing was done; check the endpoints"
+    )]
+    #[non_exhaustive]
+    TwoClusters {
+        /// An endpoint of the cluster that has answered first.
+        one: String,
+        /// An endpoint of another cluster.
+        other: String,
+    },
+    /// Most endpoints of a remote command are silent, and the cluster that has answered does not list them.
+    #[error(
+        "only {confirmed} of the {given} endpoints are known to belong to the cluster that has answered, so \
+         nothing was done; check the others, or leave them out"
+    )]
+    #[non_exhaustive]
+    UnknownEndpoints {
+        /// The number of endpoints that have answered for that cluster, or that it lists.
+        confirmed: usize,
+        /// The number of all endpoints.
+        given: usize,
+    },
     /// A member has refused a remote command, or the command has failed there.
     #[error("{endpoint}: {why}")]
     #[non_exhaustive]

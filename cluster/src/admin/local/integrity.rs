@@ -1,7 +1,7 @@
 //! The damage, repairs and scrubs of an archive with checksums, and the output that a member lacks,
 //! read from their driver's counters.
 
-use taranis_archive::conductor::inspector::IntegrityCounter;
+use taranis_archive::conductor::{REFUSES_RECORDINGS, inspector::IntegrityCounter};
 use taranis_runtime::mem::counters::{AtomicCounter, Counter, CountersReader};
 use taranis_transport::{
     counters::type_id,
@@ -46,7 +46,10 @@ impl Integrity {
 
     /// Returns the figures of the archive that owns the counter `archive`.
     pub(super) fn in_sample(sample: &Sample, archive: &Reading) -> Option<Self> {
-        Self::read(|it| sampled(sample, archive, it), sample.at.epoch_ms())
+        Self::read(
+            |it| sampled(sample, archive, it as i32),
+            sample.at.epoch_ms(),
+        )
     }
 
     /// Describes the last scrub and the findings, if there are any.
@@ -98,8 +101,8 @@ impl Gap {
 }
 
 /// Returns a value of the archive that owns the counter `archive`.
-pub(crate) fn sampled(sample: &Sample, archive: &Reading, which: IntegrityCounter) -> Option<i64> {
-    let mut all = sample.of_type(which as i32);
+pub(crate) fn sampled(sample: &Sample, archive: &Reading, type_id: i32) -> Option<i64> {
+    let mut all = sample.of_type(type_id);
     Some(all.find(|it| it.owner_id == archive.owner_id)?.value)
 }
 
@@ -127,6 +130,15 @@ impl<'a> ArchiveCounters<'a> {
             own.map(|it| it.owner_id()).max()
         }?;
         Some(Self { counters, owner_id })
+    }
+
+    /// Returns whether the archive refuses recordings, because it has as many as it may.
+    pub(crate) fn refuses_recordings(&self) -> bool {
+        let mut own = self
+            .counters
+            .iter()
+            .filter(|it| it.owner_id() == self.owner_id);
+        own.any(|it| it.type_id() == REFUSES_RECORDINGS && it.value() != 0)
     }
 
     fn find(&self, which: IntegrityCounter) -> Option<Counter<'a>> {

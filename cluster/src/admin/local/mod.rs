@@ -41,7 +41,7 @@ pub use backup::Backup;
 pub use changes::MemberChanges;
 pub(crate) use changes::PendingChange;
 pub use condition::Condition;
-pub(crate) use condition::phase_of;
+pub(crate) use condition::{full_tables, phase_of};
 pub(crate) use counters::{
     ELECTED, LEADER, LEARNER, View, cluster_of, driver_counters, own_role, role_name,
 };

@@ -173,6 +173,11 @@ impl Local {
             scrub_age_ms: integrity.and_then(|it| it.scrub_age_ms),
             unverified_bytes: integrity.map_or(0, |it| it.unverified),
             reserved: None,
+            limit_problem: value(Area::Limits.type_id()),
+            refuses_recordings: view
+                .and_then(View::archive)
+                .is_some_and(|it| it.refuses_recordings()),
+            has_all_counters: view.is_some_and(View::has_all_counters),
             free_bytes: self.space.shortage(),
             members: peers.as_slice().into(),
             version: env!("CARGO_PKG_VERSION"),

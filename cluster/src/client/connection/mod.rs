@@ -44,7 +44,7 @@ pub struct ClusterConnection {
 }
 
 /// Returns a client of the members with these ingress endpoints, written as `0=host:port,1=host:port`. It
-/// receives on the address from which this machine reaches them. Environment variables override both.
+/// receives on the address from which this machine reaches them. Environment variables supply the other settings.
 ///
 /// If the program has no `tracing` subscriber, the client prints its warning about a long wait for the cluster.
 ///
@@ -99,7 +99,7 @@ impl fmt::Debug for ClientDriver {
 
 impl ClusterConnection {
     /// Opens a session with the members that have these ingress endpoints, written as `0=host:port,1=host:port`.
-    /// It receives on the address from which this machine reaches them. Environment variables override both.
+    /// It receives on the address from which this machine reaches them. Environment variables supply the other settings.
     ///
     /// # Errors
     /// Fails if the endpoints or a variable are invalid, if a running driver does not encrypt as the

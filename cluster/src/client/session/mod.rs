@@ -5,6 +5,7 @@ mod link;
 pub(super) mod numbering;
 mod packing;
 pub(super) mod resumption;
+mod silences;
 #[cfg(test)]
 mod tests;
 pub(super) mod transfer;
@@ -36,6 +37,7 @@ use super::{
 use crate::consensus::{
     codecs::{
         SessionMessageHeader,
+        callers::Release,
         ingress::{SessionCloseRequest, SessionKeepAlive},
         resumption::AnswersPending,
         transfer::{HandingOver, Invitation},
@@ -531,6 +533,14 @@ impl ClusterSession {
     pub(super) fn send_close(&mut self, now: Now) {
         let _ = self.resend_offers(now);
         numbering::send_receipt(self, true, now);
+        if self
+            .window()
+            .is_some_and(|it| it.is_id_read.get().is_none())
+        {
+            let cluster_session_id = self.cluster_session_id();
+            // Without this, the cluster forgets the caller after its timeout.
+            let _ = self.send_control(&Release { cluster_session_id }, now);
+        }
         let message = SessionCloseRequest {
             leadership_term_id: self.opened.leadership_term_id,
             cluster_session_id: self.opened.cluster_session_id,

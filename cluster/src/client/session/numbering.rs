@@ -101,9 +101,13 @@ enum Trouble {
 impl Numbering {
     /// Returns the state of a client with a window, which takes over `caller` if that is given.
     pub(crate) fn with_window(caller: Option<CallerId>) -> Self {
+        let window = Window::default();
+        if caller.is_some() {
+            window.is_id_read.get_or_init(|| ());
+        }
         Self {
             caller: caller.map(Caller::resuming).unwrap_or_default(),
-            window: Some(Window::default()),
+            window: Some(window),
             ..Self::default()
         }
     }
@@ -212,6 +216,8 @@ impl Numbering {
         };
         // A later leader has repeated it or reported it as lost, and later responses may have been delivered.
         let is_overtaken = self.bound_in.is_some_and(|it| leadership_term_id < it.0);
+        // Repeated outcomes precede the report that ends a binding, and show that the leader is not silent.
+        self.requested_ns = None;
         let is_new = !is_overtaken && window.on_response(tag, reply, queue);
         if let Some(replies) = self.replies.as_mut().filter(|_| is_new) {
             replies.push(tag.count, reply);
@@ -305,7 +311,8 @@ impl Numbering {
 
     fn on_not_kept(&mut self, notice: &NotKept, queue: &Unconfirmed) {
         let (window, numbers) = (self.window_of(notice.attempt), notice.first..=notice.last);
-        let lost = window.and_then(|it| it.on_not_kept(notice.service_id, numbers, queue));
+        let lost = window
+            .and_then(|it| it.on_not_kept(notice.service_id, notice.is_silent, numbers, queue));
         if let Some((lost, replies)) = lost.zip(self.replies.as_mut()) {
             lost.for_each(|number| replies.push(number, Err(NOT_KEPT)));
         }

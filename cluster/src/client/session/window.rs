@@ -1,8 +1,11 @@
 //! What a client with a window knows about the fate of its offers (09 §19.4 O 8, O 11).
 
-use std::ops::RangeInclusive;
+use std::{ops::RangeInclusive, sync::OnceLock};
 
-use super::unconfirmed::Unconfirmed;
+use super::{
+    silences::{Silences, Verdict},
+    unconfirmed::Unconfirmed,
+};
 use crate::consensus::codecs::callers::ResponseTag;
 
 /// The members are told what has arrived once they keep about this many bytes of it, but at most at this interval.
@@ -20,7 +23,11 @@ pub(crate) struct Window {
     /// What has arrived from each service that reports.
     services: [Option<Arrived>; ResponseTag::SERVICES],
     /// The numbers of the messages whose responses are lost, until the application is told.
-    pub(crate) lost: Option<RangeInclusive<i64>>,
+    pub(super) lost: Option<RangeInclusive<i64>>,
+    /// Set once another service than the first reports.
+    silences: Option<Silences>,
+    /// Set once the application knows the caller's id, so that another process may resume it.
+    pub(crate) is_id_read: OnceLock<()>,
     /// Whether the client asks for a new caller if the one that it resumes has expired.
     pub(crate) may_renew: bool,
     /// The length of the outcomes since the last receipt, and the earliest time of the next one.
@@ -65,9 +72,11 @@ impl Window {
     #[inline]
     pub(crate) fn on_applied(&mut self, service_id: i32, count: i64, queue: &mut Unconfirmed) {
         let has_sent = self.has_sent(count, queue);
+        self.note_service(service_id);
         if let Some(arrived) = self.service(service_id) {
             arrived.iter_mut().for_each(|it| it.ahead = None);
-            if has_sent {
+            // The first report of a further service may follow the binding.
+            if has_sent || count == 0 {
                 arrived.get_or_insert_default().advance(count);
             }
         }
@@ -103,12 +112,38 @@ impl Window {
             return false;
         }
         arrived.partial[kind] = arrived.partial[kind].saturating_add(1);
+        if self.silences.is_some() {
+            self.note(tag.count..=tag.count, Verdict::Answered, self.received());
+        }
         true
+    }
+
+    #[inline]
+    fn note_service(&mut self, service_id: i32) {
+        if service_id != 0 {
+            self.silences.get_or_insert_default();
+        }
+    }
+
+    fn note(&mut self, numbers: RangeInclusive<i64>, verdict: Verdict, received: Option<i64>) {
+        if let Some((silences, received)) = self.silences.as_mut().zip(received) {
+            silences.note(numbers, verdict, received);
+        }
+    }
+
+    /// Returns the next messages whose responses are lost, for the application.
+    #[inline]
+    pub(crate) fn take_lost(&mut self) -> Option<RangeInclusive<i64>> {
+        self.lost.take().or_else(|| {
+            let received = self.silences.as_ref().and_then(|_| self.received())?;
+            self.silences.as_mut()?.take(received)
+        })
     }
 
     /// Notes that a service repeats its outcomes from the number `first` on, up to its next report.
     pub(crate) fn on_repeating(&mut self, service_id: i32, first: i64, queue: &Unconfirmed) {
         let last_unknown = first.saturating_sub(1);
+        self.note_service(service_id);
         if self.has_sent(last_unknown, queue) {
             self.lose(service_id, 0..=last_unknown);
         }
@@ -118,14 +153,35 @@ impl Window {
     }
 
     /// Notes that a service cannot repeat responses to these messages. Returns those for which that is a loss.
+    /// If it `is_silent` and has given none, that depends on the other services.
     pub(crate) fn on_not_kept(
         &mut self,
         service_id: i32,
+        is_silent: bool,
         numbers: RangeInclusive<i64>,
         queue: &Unconfirmed,
     ) -> Option<RangeInclusive<i64>> {
-        let has_sent = self.has_sent(*numbers.end(), queue);
-        has_sent.then(|| self.lose(service_id, numbers))?
+        if !self.has_sent(*numbers.end(), queue) {
+            return None;
+        } else if !is_silent || self.silences.is_none() {
+            return self.lose(service_id, numbers);
+        }
+        let received = self.received();
+        let passed = self.pass(service_id, numbers)?;
+        self.note(passed, Verdict::Silent, received);
+        None
+    }
+
+    /// Moves a service past these messages, and returns those that it had not passed.
+    fn pass(
+        &mut self,
+        service_id: i32,
+        numbers: RangeInclusive<i64>,
+    ) -> Option<RangeInclusive<i64>> {
+        let arrived = self.service(service_id)?.as_mut()?;
+        let (first, last) = (*numbers.start().max(&(arrived.count + 1)), *numbers.end());
+        (first <= last).then(|| arrived.advance(last))?;
+        Some(first..=last)
     }
 
     /// Gives up a service's responses to these messages, and returns those that had not arrived.
@@ -134,12 +190,9 @@ impl Window {
         service_id: i32,
         numbers: RangeInclusive<i64>,
     ) -> Option<RangeInclusive<i64>> {
-        let arrived = self.service(service_id)?.as_mut()?;
-        let (first, last) = (*numbers.start().max(&(arrived.count + 1)), *numbers.end());
-        if first > last {
-            return None;
-        }
-        arrived.advance(last);
+        let received = self.received();
+        let (first, last) = self.pass(service_id, numbers)?.into_inner();
+        self.note(first..=last, Verdict::Answered, received);
         self.lost = Some(match self.lost.take() {
             Some(earlier) => first.min(*earlier.start())..=last.max(*earlier.end()),
             None => first..=last,
@@ -149,6 +202,7 @@ impl Window {
 
     /// Notes a service's first report in a new binding, which has this count and ends what it repeats.
     pub(crate) fn on_service(&mut self, service_id: i32, count: i64) {
+        self.note_service(service_id);
         if let Some(arrived) = self.service(service_id)
             && arrived.is_none_or(|it| it.ahead.is_some())
         {
@@ -294,9 +348,9 @@ mod tests {
         window.on_applied(0, 11, &mut queue);
         window.on_repeating(0, 13, &queue);
         assert_eq!(window.lost.take(), Some(12..=12));
-        assert_eq!(window.on_not_kept(0, 11..=12, &queue), None);
-        assert_eq!(window.on_not_kept(0, 12..=13, &queue), Some(13..=13));
-        assert_eq!(window.on_not_kept(0, 14..=15, &queue), None);
+        assert_eq!(window.on_not_kept(0, false, 11..=12, &queue), None);
+        assert_eq!(window.on_not_kept(0, false, 12..=13, &queue), Some(13..=13));
+        assert_eq!(window.on_not_kept(0, false, 14..=15, &queue), None);
         assert_eq!(arrive((&mut window, &queue), [(14, ERROR)]), [true]);
     }
 

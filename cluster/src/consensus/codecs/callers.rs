@@ -148,12 +148,19 @@ sbe::messages! {
     }
 
     /// Stands among repeated outcomes for requests that were applied, but whose responses are not kept.
-    NotKept = 1091, block 36 {
+    NotKept = 1091 version 17, block 40 {
         cluster_session_id: i64,
         attempt: i64,
         first: i64,
         last: i64,
         service_id: i32,
+        /// Whether the service has given none during these requests. Another service may have.
+        is_silent: bool = since 17 or false,
+    }
+
+    /// A caller's notice that no process will resume it, on the ingress. The close of its session follows.
+    Release = 1095, block 8 {
+        cluster_session_id: i64,
     }
 
     /// A caller's notice that it has the outcomes of `count` requests, on the ingress and then in the log.

@@ -10,7 +10,7 @@ use super::{
         HeartbeatResponse, JoinCluster, SnapshotRecordingQuery, SnapshotRecordings,
         StandbySnapshot,
     },
-    callers::{Bind, Receipt},
+    callers::{Bind, Receipt, Release},
     consensus::{
         AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
         RequestVote, StopCatchup, TerminationAck, TerminationPosition, Vote,
@@ -116,6 +116,7 @@ sbe::dispatch! {
         AdminRequest<'a>,
         Bind,
         Receipt,
+        Release,
         ResumeToken,
     }
 }

@@ -29,4 +29,4 @@ mod table;
 pub(crate) use caller::{Caller, Fate, RolledBack};
 pub(crate) use kept::KeptAnswers;
 pub(crate) use outcomes::{KeptOutcomes, Outcome};
-pub(crate) use table::{Change, Table, TornEntry};
+pub(crate) use table::{Change, FIRST_SECRET_ID, Table, TornEntry};

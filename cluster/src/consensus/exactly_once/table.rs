@@ -8,6 +8,11 @@ use crate::consensus::codecs::callers::{Bind, BindCode, CallerBound, CallerId, C
 
 type Callers = Directory<Holder>;
 
+/// The lowest secret session id, which is also the size of the range of secret ids. The upper half
+/// of the positive numbers stays free, because a leader that uses sequential ids continues after
+/// the highest id in the log.
+pub(crate) const FIRST_SECRET_ID: i64 = 1 << 61;
+
 /// Who may use a caller.
 #[derive(Clone, Debug)]
 struct Holder {
@@ -18,9 +23,14 @@ struct Holder {
 
 impl Holder {
     /// Fails unless the process that sent `bind` holds the caller, or may take it over. Owners are session
-    /// ids, so a later process has a higher one.
+    /// ids, so a later process has a higher one, unless they are secret. Then the last to resume wins, which is
+    /// safe because a process that resumes has sent nothing yet.
     fn check_owner(&self, bind: &Bind) -> Result<(), BindCode> {
-        if bind.owner < self.owner {
+        let is_secret = bind.owner.is_some_and(|id| id >= FIRST_SECRET_ID);
+        if is_secret && self.owner.is_some() {
+            let may_hold = bind.resumes || bind.owner == self.owner;
+            may_hold.then_some(()).ok_or(BindCode::Superseded)
+        } else if bind.owner < self.owner {
             Err(BindCode::Superseded)
         } else if self.owner.is_some() && bind.owner > self.owner && !bind.resumes {
             // The process has resumed the caller in a part of the log that is lost.
@@ -167,8 +177,12 @@ impl Table {
         self.appended.as_ref().unwrap_or(&self.applied)
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.latest().len()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
-        self.latest().len() == 0
+        self.len() == 0
     }
 
     /// Returns the latest session of each caller.
@@ -194,7 +208,8 @@ impl Table {
         Some(caller.count.wrapping_add(1))
     }
 
-    /// Decides on the `Bind` of a session that has this principal. `draw` makes a new caller's id.
+    /// Decides on the `Bind` of a session that has this principal. `has_room` is whether a new caller gets a
+    /// place, and `draw` makes its id.
     ///
     /// # Errors
     /// Returns the code with which to refuse it.
@@ -202,7 +217,7 @@ impl Table {
         &self,
         bind: &Bind,
         principal: &[u8],
-        max_callers: usize,
+        has_room: bool,
         draw: impl FnOnce() -> CallerId,
     ) -> Result<Grant, BindCode> {
         let (callers, session) = (self.latest(), bind.cluster_session_id);
@@ -212,7 +227,7 @@ impl Table {
             None => callers.of_session(session).map(|caller| (session, caller)),
         };
         let (caller, count, principal) = match known {
-            None if callers.len() >= max_callers => return Err(BindCode::TooManyCallers),
+            None if !has_room => return Err(BindCode::TooManyCallers),
             None => (draw(), 0, principal),
             // A session that was loaded from a snapshot has lost its principal.
             Some((latest, it)) if latest == session => (it.id, it.count, &*it.data.principal),
@@ -338,7 +353,7 @@ mod tests {
     /// Returns a table in which Ann's caller has session 1 and one message.
     fn table() -> Table {
         let (mut table, first) = (Table::default(), bind(1, None));
-        let grant = table.judge(&first, b"ann", 1, || ID).unwrap();
+        let grant = table.judge(&first, b"ann", true, || ID).unwrap();
         table.apply(&Change::bound(&grant.entry(&first)));
         table.apply(&Change::Messages(1, 1));
         table
@@ -347,15 +362,17 @@ mod tests {
     #[test]
     fn a_caller_moves_only_to_a_session_of_its_principal() {
         let (table, again) = (table(), bind(2, Some(ID)));
-        let refused = table.judge(&again, b"bob", 1, || ID).unwrap_err();
+        let refused = table.judge(&again, b"bob", false, || ID).unwrap_err();
         assert_eq!(refused, BindCode::OtherPrincipal);
-        let grant = table.judge(&again, b"ann", 1, || ID).unwrap();
+        let grant = table.judge(&again, b"ann", false, || ID).unwrap();
         assert_eq!((grant.former_session, grant.binding.count), (Some(1), 1));
     }
 
     #[test]
     fn a_session_from_a_snapshot_keeps_its_callers_principal() {
-        let grant = table().judge(&bind(1, Some(ID)), b"", 1, || ID).unwrap();
+        let grant = table()
+            .judge(&bind(1, Some(ID)), b"", false, || ID)
+            .unwrap();
         assert_eq!(grant.former_session, None);
         assert_eq!(*grant.binding.holder.principal, *b"ann");
     }
@@ -371,7 +388,7 @@ mod tests {
     /// Returns a table whose caller was resumed by the process with the first session 3.
     fn resumed() -> Table {
         let (mut table, bind) = (table(), of(3, 3, true));
-        let grant = table.judge(&bind, b"ann", 1, || ID).unwrap();
+        let grant = table.judge(&bind, b"ann", false, || ID).unwrap();
         table.apply(&Change::bound(&grant.entry(&bind)));
         table
     }
@@ -379,13 +396,24 @@ mod tests {
     /// It goes on asking to resume if it has missed the response.
     #[test]
     fn a_former_owner_cannot_resume_the_caller_again() {
-        let refused = resumed().judge(&of(4, 2, true), b"ann", 1, || ID);
+        let refused = resumed().judge(&of(4, 2, true), b"ann", false, || ID);
+        assert_eq!(refused.unwrap_err(), BindCode::Superseded);
+    }
+
+    #[test]
+    fn secret_session_ids_do_not_say_which_owner_is_later() {
+        let (mut table, secret) = (table(), 1 << 61);
+        for bind in [of(2, secret + 9, true), of(3, secret + 1, true)] {
+            let grant = table.judge(&bind, b"ann", false, || ID).unwrap();
+            table.apply(&Change::bound(&grant.entry(&bind)));
+        }
+        let refused = table.judge(&of(4, secret + 9, false), b"ann", false, || ID);
         assert_eq!(refused.unwrap_err(), BindCode::Superseded);
     }
 
     #[test]
     fn an_owner_whose_resume_the_cluster_has_lost_is_not_told_of_another_process() {
-        let refused = resumed().judge(&of(4, 5, false), b"ann", 1, || ID);
+        let refused = resumed().judge(&of(4, 5, false), b"ann", false, || ID);
         assert_eq!(refused.unwrap_err(), BindCode::Expired);
     }
 
@@ -393,12 +421,12 @@ mod tests {
     fn a_resumed_caller_refuses_its_former_owner_also_after_a_snapshot() {
         let mut table = table();
         for bind in [of(2, 2, false), of(3, 3, true), of(4, 3, false)] {
-            let grant = table.judge(&bind, b"ann", 1, || ID).unwrap();
+            let grant = table.judge(&bind, b"ann", false, || ID).unwrap();
             table.apply(&Change::bound(&grant.entry(&bind)));
         }
         let mut loaded = Table::default();
         table.snapshot().for_each(|record| loaded.load(&record));
-        let refused = loaded.judge(&of(5, 2, false), b"ann", 1, || ID);
+        let refused = loaded.judge(&of(5, 2, false), b"ann", false, || ID);
         assert_eq!(refused.unwrap_err(), BindCode::Superseded);
         assert!(!loaded.ends_with(4));
     }
@@ -419,7 +447,7 @@ mod tests {
 
     #[test]
     fn a_full_table_refuses_only_new_callers() {
-        let judge = |session| table().judge(&bind(session, None), b"ann", 1, || CallerId(8, 8));
+        let judge = |session| table().judge(&bind(session, None), b"ann", false, || CallerId(8, 8));
         assert_eq!(judge(2).unwrap_err(), BindCode::TooManyCallers);
         assert_eq!(judge(1).unwrap().binding.caller, ID);
     }

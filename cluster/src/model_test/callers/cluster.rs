@@ -157,13 +157,13 @@ impl Cluster {
     fn bind(&mut self, bind: &Bind, rng: &mut Rng) {
         self.last_id += 1;
         let (table, new_id) = (&self.members[self.leader].table, CallerId(self.last_id, 0));
-        let mut judged = table.judge(bind, &[], usize::MAX, || new_id);
+        let mut judged = table.judge(bind, &[], true, || new_id);
         if judged.is_err() && self.planted == Some(Planted::RevivesForgotten) {
             let fresh = Bind {
                 caller: None,
                 ..*bind
             };
-            judged = table.judge(&fresh, &[], usize::MAX, || new_id);
+            judged = table.judge(&fresh, &[], true, || new_id);
         }
         let grant = match judged {
             Ok(grant) => grant,

@@ -61,8 +61,9 @@ struct Termination {
 enum Step {
     /// Waiting for this member to reach the termination position.
     Come,
-    /// Waiting for the local services to ack the position.
-    Services,
+    /// Waiting for the local services to ack the position, since this monotonic time. A hung one is
+    /// waited for only half of the timeout, so that a follower acks before its leader gives up.
+    Services(i64),
     /// Waiting for the other members, since this monotonic time. The leader waits for the
     /// followers' acks, and a follower for the end of the leader's log stream.
     Others(i64),
@@ -119,14 +120,20 @@ impl Termination {
                     && !needs.control.has(Activity::Snapshot)
                     && needs.services.send_message(&ask)?
                 {
-                    self.step = Step::Services;
+                    self.step = Step::Services(now_ns);
                     needs
                         .control
                         .enter(ModuleState::Terminating, needs.counters);
                 }
             }
-            Step::Services => {
+            Step::Services(since_ns) => {
                 if needs.services.take_acks(place, None)? {
+                    self.step = Step::Others(now_ns);
+                } else if now_ns - since_ns >= needs.context.termination_timeout.0 / 2 {
+                    tracing::warn!(
+                        "the member stops, although a service has not confirmed log position {place}"
+                    );
+                    needs.services.give_up_snapshot(place);
                     self.step = Step::Others(now_ns);
                 }
             }
@@ -179,7 +186,7 @@ impl Component for Terminator {
     /// The termination is given up, unless this member only waits for the others.
     fn on_election(&mut self, _: i64, needs: &mut TerminatorNeeds<'_>) {
         let given_up = self.0.take_if(|it| !matches!(it.step, Step::Others(_)));
-        if let Some(termination) = given_up.filter(|it| it.step == Step::Services) {
+        if let Some(termination) = given_up.filter(|it| matches!(it.step, Step::Services(_))) {
             needs.services.give_up_snapshot(termination.log_position);
         }
         needs.control.set(Activity::Termination, self.0.is_some());

@@ -105,6 +105,7 @@ enum CounterIndex {
     Compared,
     ServiceLag,
     TransferObstacle,
+    LimitProblem,
     StandbySnapshots,
 }
 
@@ -114,7 +115,7 @@ pub(crate) type Row = (i32, &'static str);
 /// The end of the label of an error counter.
 pub(crate) const VERSION: &str = concat!(" version=", env!("CARGO_PKG_VERSION"), " commit=taranis");
 
-const LABELS: [Row; 30] = [
+const LABELS: [Row; 31] = [
     (type_id::CONSENSUS_MODULE_STATE, "Consensus Module state"),
     (type_id::CLUSTER_NODE_ROLE, "Cluster node role"),
     (type_id::CLUSTER_CONTROL_TOGGLE, "Cluster control toggle"),
@@ -160,6 +161,7 @@ const LABELS: [Row; 30] = [
     (COMPARED_POSITION, "Cluster state compared at position"),
     (SERVICE_LAG, "Cluster service lag in bytes"),
     (TRANSFER_OBSTACLE, "Cluster transfer obstacle"),
+    (Area::Limits.type_id(), "Cluster limit problem"),
 ];
 
 /// The counter that is added after those of `LABELS` if standby snapshots are accepted.
@@ -362,6 +364,7 @@ impl ModuleCounters {
             Area::Timers => CounterIndex::TimerProblem,
             Area::Members => CounterIndex::MemberProblem,
             Area::History => CounterIndex::HistoryProblem,
+            Area::Limits => CounterIndex::LimitProblem,
         };
         self.set(which, problem.map_or(0, Problem::value));
     }

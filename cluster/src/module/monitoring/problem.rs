@@ -13,15 +13,17 @@ pub(crate) enum Area {
     Timers = 2_113,
     Members = 2_114,
     History = 2_117,
+    Limits = 2_126,
 }
 
 impl Area {
-    pub(crate) const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 6] = [
         Self::Commits,
         Self::Purges,
         Self::Timers,
         Self::Members,
         Self::History,
+        Self::Limits,
     ];
 
     pub(crate) const fn type_id(self) -> i32 {
@@ -35,6 +37,7 @@ impl Area {
             Self::Timers => "timers",
             Self::Members => "members",
             Self::History => "history",
+            Self::Limits => "limits",
         }
     }
 }
@@ -86,10 +89,14 @@ pub(crate) enum Cause {
     ReplayUnchecked = 82,
     /// The log position by which no majority has agreed with the member. It may not lead or serve.
     MembersDiffer = 83,
+    /// The limit.
+    SessionsFull = 90,
+    /// The same.
+    CallersFull = 91,
 }
 
 /// Each cause, with its area and its label in the metrics.
-pub(crate) const CAUSES: [(Cause, Area, &str); 26] = {
+pub(crate) const CAUSES: [(Cause, Area, &str); 28] = {
     use {Area::*, Cause::*};
     [
         (MajoritySilent, Commits, "majority_silent"),
@@ -118,6 +125,8 @@ pub(crate) const CAUSES: [(Cause, Area, &str); 26] = {
         (ReplayDiffers, History, "replay_differs"),
         (ReplayUnchecked, History, "replay_unchecked"),
         (MembersDiffer, History, "members_differ"),
+        (SessionsFull, Limits, "sessions_full"),
+        (CallersFull, Limits, "callers_full"),
     ]
 };
 
@@ -312,6 +321,15 @@ impl fmt::Display for Problem {
                 f,
                 "a service has differed from other members' before position {detail}, and no \
                  majority agrees with it; see `taranis cluster errors` for the remedies"
+            ),
+            Cause::SessionsFull => write!(
+                f,
+                "refuses new clients: all {detail} sessions are in use; close some, or raise cluster.max_sessions"
+            ),
+            Cause::CallersFull => write!(
+                f,
+                "refuses new exactly-once clients: it remembers {detail}; raise cluster.max_callers, or lower \
+                 cluster.caller_timeout"
             ),
             Cause::ReplayUnchecked => {
                 f.write_str("the replay is still being compared with the recorded history")

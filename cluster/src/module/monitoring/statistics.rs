@@ -10,10 +10,18 @@ use std::collections::VecDeque;
 use taranis_runtime::clock::Now;
 use taranis_transport::client::{Adding, ClientError, Counter};
 
-use super::stages::{STAGE_BOUNDS_NS, STAGES, Stages, VALUES_PER_STAGE};
+use super::{
+    alarm::Alarm,
+    problem::Area,
+    stages::{STAGE_BOUNDS_NS, STAGES, Stages, VALUES_PER_STAGE},
+};
 use crate::{
     consensus::{codecs::ClusterTimeUnit, protocol::Common, roster::Stored},
-    module::{MemberRole, component::Resources},
+    module::{
+        MemberRole,
+        component::Resources,
+        sessions::limits::{Limited, Places},
+    },
     storage::recording_log::{RecordingLog, SnapshotEntry},
 };
 
@@ -42,6 +50,9 @@ pub(crate) const ROSTER_VERSION: i32 = 2_139;
 pub(crate) const STAGE_VALUE: i32 = 2_140;
 /// The milliseconds since a backup has kept up. It exists once the member knows one.
 pub(crate) const BACKUP_BEHIND: i32 = 2_141;
+/// The places for sessions and for callers that are in use. The key's parameter is their limit.
+pub(crate) const SESSIONS_USED: i32 = 2_142;
+pub(crate) const CALLERS_USED: i32 = 2_143;
 
 /// The value of a member's lag or silence if this node does not know it.
 pub(crate) const UNKNOWN: i64 = -1;
@@ -65,12 +76,13 @@ pub(crate) const BOUNDS_NS: [i64; 16] = [
     i64::MAX,
 ];
 
+const TABLES: [Limited; 2] = [Limited::Sessions, Limited::Callers];
 const MS: i64 = 1_000_000;
 /// The minimum interval between two samples of the commit latency.
 pub(super) const SAMPLE_INTERVAL_NS: i64 = MS;
 /// The maximum number of samples that wait for their commit.
 pub(super) const SAMPLES_MAX: usize = 1_024;
-/// The interval between searches of the recording log for the latest snapshot.
+/// The interval between searches of the recording log for the latest snapshot, and between counts of the tables.
 const SEARCH_INTERVAL_NS: i64 = 1_000 * MS;
 /// The minimum heartbeat age of a stalled module. An idle module ticks several times meanwhile.
 const STALL_MIN_MS: i64 = 1_000;
@@ -117,6 +129,8 @@ enum Quantity {
     RosterVersion,
     Stage(usize),
     BackupBehind,
+    /// The use of a table with this limit.
+    Used(Limited, i64),
 }
 
 impl Quantity {
@@ -153,6 +167,10 @@ impl Quantity {
             Self::Heartbeat => (HEARTBEAT, stall_ms, "module heartbeat in ms".to_owned()),
             Self::Role(id) => (MEMBER_ROLE, id.into(), format!("member {id} roster role")),
             Self::BackupBehind => plain(BACKUP_BEHIND, "backup behind in ms"),
+            Self::Used(Limited::Sessions, max) => {
+                (SESSIONS_USED, max, format!("sessions of {max}"))
+            }
+            Self::Used(Limited::Callers, max) => (CALLERS_USED, max, format!("callers of {max}")),
             Self::RosterVersion => plain(ROSTER_VERSION, "roster version"),
         }
     }
@@ -174,6 +192,10 @@ pub(crate) struct Statistics {
     snapshot: Option<(SnapshotEntry, i64)>,
     /// The value for the backups' counter, once that has been requested.
     backup_behind_ms: Option<i64>,
+    /// The places in use for each of `TABLES`, and when they are counted next.
+    used: [usize; 2],
+    next_count_ns: i64,
+    limits: Alarm,
     next_search_ns: i64,
     start_ns: i64,
     /// Whether this member led in the last duty cycle.
@@ -196,6 +218,7 @@ impl Statistics {
             Quantity::LatencySum,
         ]
         .into_iter()
+        .chain(TABLES.map(|it| Quantity::Used(it, Places(&all.sessions, it).max() as i64)))
         .chain((0..BOUNDS_NS.len()).map(Quantity::LatencyBucket));
         let mut statistics = Self {
             counters: (of_roster.chain(quantities).filter_map(|it| add(it, all))).collect(),
@@ -207,6 +230,9 @@ impl Statistics {
             time_unit: all.context.time_unit,
             snapshot: None,
             backup_behind_ms: None,
+            used: [0; 2],
+            next_count_ns: now_ns,
+            limits: Alarm::new(Area::Limits, all.own.id),
             next_search_ns: now_ns,
             start_ns: now_ns,
             leads: false,
@@ -246,6 +272,17 @@ impl Statistics {
             self.counters.extend(add(Quantity::BackupBehind, all));
         }
         self.backup_behind_ms = behind_ms.or_else(|| self.backup_behind_ms.and(Some(UNKNOWN)));
+    }
+
+    /// Notes the use of the bounded tables, and shows whether clients are refused, if that is due.
+    pub(crate) fn set_tables(&mut self, all: &mut Resources) {
+        let now_ns = all.now.mono_ns;
+        if now_ns >= self.next_count_ns {
+            self.next_count_ns = now_ns.saturating_add(SEARCH_INTERVAL_NS);
+            self.used = TABLES.map(|it| Places(&all.sessions, it).used());
+            let problem = all.sessions.limit_problem(all.election.leads());
+            self.limits.show(problem, &all.counters, now_ns);
+        }
     }
 
     /// Adds the histograms of the stages, and their counters.
@@ -352,6 +389,7 @@ impl Statistics {
                 (stored.and_then(Stored::roster)).map_or(0, |roster| roster.stamp.version.into())
             }
             Quantity::Stage(index) => self.stages.as_ref().map_or(0, |it| it.value(index)),
+            Quantity::Used(table, _) => self.used.get(table as usize).map_or(0, |it| *it as i64),
             Quantity::BackupBehind => self.backup_behind_ms.unwrap_or(UNKNOWN),
             Quantity::LatencySum => self.latency.sum_ns,
             Quantity::LatencyBucket(at) => self.latency.counts.get(at).copied().unwrap_or(0),

@@ -7,7 +7,7 @@ use taranis_transport::{
 };
 
 use super::messenger::Messenger;
-use crate::client::local::ipc_egress;
+use crate::{client::local::ipc_egress, consensus::egress_channel::publishable};
 
 /// The maximum number of offers per send.
 const ATTEMPTS: usize = 3;
@@ -92,7 +92,10 @@ impl Egress {
                 let (channel, stream_id) = (&*response.channel, response.stream_id);
                 let ipc = ipc_egress(channel, stream_id, messenger.settings().member_id);
                 let aeron = messenger.aeron();
-                aeron.async_add_publication(ipc.as_deref().unwrap_or(channel), stream_id)
+                aeron.async_add_publication(
+                    &publishable(ipc.as_deref().unwrap_or(channel)),
+                    stream_id,
+                )
             };
             match request.send(add).and_then(|()| request.poll_response()) {
                 Ok(Some(publication)) => {

@@ -32,6 +32,7 @@ mod dispatch;
 mod egress;
 mod fault;
 pub(super) mod ingress;
+pub(super) mod limits;
 mod log_publisher;
 mod messenger;
 mod open;

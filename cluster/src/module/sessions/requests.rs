@@ -12,6 +12,7 @@ use super::{
     egress::{Egress, Progress, Response},
     fault::SessionFault,
     ingress::Ingress,
+    limits::{Limited, Places},
     log_publisher::{LogPublisher, NotAppended},
     packer::{Appending, NotTaken},
     pending::ConnectRequest,
@@ -225,6 +226,12 @@ impl Sessions {
                     self.callers.on_receipt(receipt);
                 }
             }
+            IngressMessage::Release(release) => {
+                let id = release.cluster_session_id;
+                if (self.open.of_sender(id, image, &mut self.messenger)).is_some() {
+                    self.callers.on_release(id);
+                }
+            }
             // Ignore messages for another term, and unknown messages from newer clients.
             IngressMessage::SessionMessage(_)
             | IngressMessage::SessionConnectRequest(_)
@@ -407,8 +414,10 @@ impl Sessions {
         if is_leader && self.is_repetition(request.correlation_id, image.correlation_id()) {
             return;
         }
+        let (correlation_id, stream_id) = (request.correlation_id, request.response_stream_id);
+        let response = Response { channel, stream_id };
         let refusal = if is_leader {
-            self.refusal(request.version, cluster)
+            self.refusal(request.version, cluster, &response)
         } else {
             let endpoints = self.messenger.ingress_endpoints().to_owned();
             Some((EventCode::Redirect, endpoints))
@@ -422,8 +431,6 @@ impl Sessions {
         } else {
             -1
         };
-        let (correlation_id, stream_id) = (request.correlation_id, request.response_stream_id);
-        let response = Response { channel, stream_id };
         let Some((code, detail)) = refusal else {
             let auth_state = self
                 .authentication
@@ -480,7 +487,12 @@ impl Sessions {
 
     /// Returns the event code and detail with which to reject a connect request, if it must be
     /// rejected.
-    fn refusal(&self, version: i32, cluster: Option<Identity>) -> Option<(EventCode, String)> {
+    fn refusal(
+        &mut self,
+        version: i32,
+        cluster: Option<Identity>,
+        response: &Response,
+    ) -> Option<(EventCode, String)> {
         if let Some(detail) = fault_of_version(version) {
             return Some((EventCode::Error, detail));
         }
@@ -488,9 +500,11 @@ impl Sessions {
             let detail = format!("the client belongs to cluster {other}, which is not this one");
             return Some((EventCode::Error, detail));
         }
-        let sessions = self.connecting.len() + self.open.len();
-        let is_full = sessions >= self.messenger.settings().max_sessions;
-        is_full.then(|| (EventCode::Error, "concurrent session limit".to_owned()))
+        if Places(self, Limited::Sessions).has_room(response) {
+            return None;
+        }
+        self.refused_for = Some(Limited::Sessions);
+        Some((EventCode::Error, "concurrent session limit".to_owned()))
     }
 }
 

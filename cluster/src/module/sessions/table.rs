@@ -10,6 +10,7 @@ use super::{
     backups::NodeRequests,
     callers::Callers,
     fault::SessionFault,
+    limits::{Limited, Places},
     log_publisher::LogPublisher,
     messenger::Messenger,
     open::{OpenSessions, check::Upkeep},
@@ -29,8 +30,9 @@ use crate::{
         exactly_once::Change,
         members::Members,
         quorum::Committed,
+        rules::Rules,
     },
-    module::ModuleContext,
+    module::{ModuleContext, monitoring::problem::Problem},
 };
 
 /// The current time, read once per duty cycle.
@@ -86,6 +88,8 @@ pub(crate) struct Sessions {
     pub(super) handover: Handover,
     pub(super) callers: Callers,
     pub(super) packer: Packer,
+    /// The table that was full when this leader last refused a client.
+    pub(super) refused_for: Option<Limited>,
 }
 
 impl Sessions {
@@ -111,7 +115,15 @@ impl Sessions {
             handover: Handover::default(),
             callers: Callers::default(),
             packer: Packer::default(),
+            refused_for: None,
         }
+    }
+
+    /// Returns the problem of a leader that has refused a client, for as long as that table stays full.
+    pub(crate) fn limit_problem(&mut self, leads: bool) -> Option<Problem> {
+        let problem = Places(self, self.refused_for?).problem().filter(|_| leads);
+        self.refused_for.take_if(|_| problem.is_none());
+        problem
     }
 
     /// Sets the authenticator and the authorisation service for all later requests.
@@ -289,9 +301,13 @@ impl Sessions {
         let &ModuleContext {
             member_id,
             cluster_id,
+            rules,
             ..
         } = self.messenger.settings();
         self.messenger.follow(leadership_term_id, member_id);
+        if rules != Rules::Aeron {
+            self.ids.skip();
+        }
         self.open.unbind_all();
         self.open.for_each_mut(|session| {
             if !session.is_open() {

@@ -1,8 +1,8 @@
-//! The `taranis_archive_*` metrics, which only an archive with checksums has.
+//! The `taranis_archive_*` metrics. Only an archive with checksums has those of its integrity.
 
 use std::collections::BTreeMap;
 
-use taranis_archive::conductor::inspector::IntegrityCounter;
+use taranis_archive::conductor::{RECORDINGS_MAX, inspector::IntegrityCounter};
 use taranis_transport::{
     counters::type_id,
     tools::{
@@ -13,37 +13,44 @@ use taranis_transport::{
 
 use crate::admin::local::integrity::sampled;
 
-/// A metric's name, its help text, its counter, and the conversion of that counter's value.
-type Row = (
-    &'static str,
-    &'static str,
-    IntegrityCounter,
-    fn(i64) -> Value,
-);
+/// A metric's name, its help text, its counter's type, and the conversion of that counter's value.
+type Row = (&'static str, &'static str, i32, fn(i64) -> Value);
 
-const ROWS: [Row; 4] = [
+const ROWS: [Row; 6] = [
+    (
+        "taranis_archive_recordings",
+        "The active recordings.",
+        type_id::RECORDING_SESSIONS,
+        Value::Gauge,
+    ),
+    (
+        "taranis_archive_recordings_max",
+        "The value of archive.max_concurrent_recordings.",
+        RECORDINGS_MAX,
+        Value::Gauge,
+    ),
     (
         "taranis_archive_damaged_bytes",
         "The recorded bytes that are known to be damaged now.",
-        IntegrityCounter::DamagedBytes,
+        IntegrityCounter::DamagedBytes as i32,
         Value::Gauge,
     ),
     (
         "taranis_archive_damage_found_bytes",
         "The damaged bytes that the archive has found since its start.",
-        IntegrityCounter::FoundBytes,
+        IntegrityCounter::FoundBytes as i32,
         Value::Total,
     ),
     (
         "taranis_archive_damage_repaired_bytes",
         "The damaged bytes that were repaired, or are no longer needed.",
-        IntegrityCounter::RepairedBytes,
+        IntegrityCounter::RepairedBytes as i32,
         Value::Total,
     ),
     (
         "taranis_archive_last_scrub_timestamp_seconds",
         "When the last scrub ended, or 0 if none has since the archive's start.",
-        IntegrityCounter::LastScrub,
+        IntegrityCounter::LastScrub as i32,
         |ms| Value::Gauge(ms / 1_000),
     ),
 ];

@@ -20,9 +20,9 @@ use crate::{
             problem::{CAUSES, Problem},
             stages::{STAGE_BOUNDS_NS, STAGES, VALUES_PER_STAGE},
             statistics::{
-                BACKUP_BEHIND, BOUNDS_NS, HEARTBEAT, IMPAIRED, Key, LATENCY_BUCKET, LATENCY_SUM,
-                MEMBER_LAG, MEMBER_ROLE, MEMBER_SILENCE, ROSTER_VERSION, SNAPSHOT_POSITION,
-                SNAPSHOT_TIME, STAGE_VALUE, UNKNOWN,
+                BACKUP_BEHIND, BOUNDS_NS, CALLERS_USED, HEARTBEAT, IMPAIRED, Key, LATENCY_BUCKET,
+                LATENCY_SUM, MEMBER_LAG, MEMBER_ROLE, MEMBER_SILENCE, ROSTER_VERSION,
+                SESSIONS_USED, SNAPSHOT_POSITION, SNAPSHOT_TIME, STAGE_VALUE, UNKNOWN,
             },
         },
     },
@@ -38,7 +38,13 @@ pub(super) const COUNT_MAX: i64 = 1 << 58;
 type Row = (&'static str, &'static str, i32, fn(i64) -> Value);
 
 /// The metrics with one series for the member itself.
-const OWN: [Row; 10] = [
+const OWN: [Row; 12] = [
+    (
+        "callers",
+        "The exactly-once clients that count towards cluster.max_callers.",
+        CALLERS_USED,
+        Value::Gauge,
+    ),
     (
         "commit_position_bytes",
         "The log position up to which this member has committed.",
@@ -88,6 +94,12 @@ const OWN: [Row; 10] = [
         Value::Gauge,
     ),
     (
+        "sessions",
+        "The sessions that count towards cluster.max_sessions.",
+        SESSIONS_USED,
+        Value::Gauge,
+    ),
+    (
         "snapshots",
         "The snapshots that this member has taken since its start.",
         type_id::SNAPSHOT_COUNT,
@@ -119,7 +131,7 @@ const OF_OTHERS: [Row; 2] = [
 
 /// Returns whether a counter exists only for monitoring. An application may use the same type ids.
 pub(super) fn is_statistic(counter: &Reading) -> bool {
-    (HEARTBEAT..=BACKUP_BEHIND).contains(&counter.type_id) && counter.label.starts_with("Cluster ")
+    (HEARTBEAT..=CALLERS_USED).contains(&counter.type_id) && counter.label.starts_with("Cluster ")
 }
 
 /// Adds the metrics of every consensus module in the sample.
@@ -210,9 +222,20 @@ impl MemberMetrics<'_> {
     }
 
     /// Returns the metrics that depend on more than one counter.
-    fn derived(&self) -> [(&'static str, &'static str, Option<Value>); 6] {
+    fn derived(&self) -> [(&'static str, &'static str, Option<Value>); 8] {
         let others = self.counters(MEMBER_LAG).count() as i64;
+        let limit = |type_id| Some(Value::Gauge(self.counters(type_id).next()?.0.parameter));
         [
+            (
+                "callers_max",
+                "The value of cluster.max_callers.",
+                limit(CALLERS_USED),
+            ),
+            (
+                "sessions_max",
+                "The value of cluster.max_sessions.",
+                limit(SESSIONS_USED),
+            ),
             (
                 "backup_behind_seconds",
                 "The time since a backup has kept up. It is absent if this member knows none.",

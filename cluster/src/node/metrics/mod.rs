@@ -139,6 +139,20 @@ pub(super) fn serve(
 pub fn metrics_of(mut sample: Sample) -> Metrics {
     let mut metrics = Metrics::default();
     hide_session_ids(&mut sample);
+    for (name, help, count) in [
+        (
+            "taranis_driver_counters",
+            "The counters in use.",
+            sample.counters.len(),
+        ),
+        (
+            "taranis_driver_counters_max",
+            "The counters that fit into driver.counters_buffer_length.",
+            sample.counters_max,
+        ),
+    ] {
+        metrics.add(name, help, Vec::new(), Value::Gauge(count as i64));
+    }
     archive::add(&mut metrics, &sample);
     cluster::add(&mut metrics, &sample);
     sample.counters.retain(|it| !cluster::is_statistic(it));

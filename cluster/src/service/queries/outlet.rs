@@ -3,6 +3,8 @@
 
 use taranis_transport::client::{Aeron, ClientError, ExclusivePublication, RetriedRequest};
 
+use crate::consensus::egress_channel::publishable;
+
 /// A publication that has had no subscriber for this long is replaced. A client never rejoins a
 /// stream that it has given up.
 const RECONNECT_NS: i64 = 5_000_000_000;
@@ -50,7 +52,7 @@ impl Outlet {
         }
         if let State::Adding(request) = &mut self.state {
             self.since_ns = now_ns;
-            let add = || aeron.async_add_exclusive_publication(channel, stream_id);
+            let add = || aeron.async_add_exclusive_publication(&publishable(channel), stream_id);
             match request.send(add).and_then(|()| request.poll_response()) {
                 Ok(Some(publication)) => self.state = State::Open(Box::new(publication)),
                 Ok(None) | Err(ClientError::Busy { .. }) => {}

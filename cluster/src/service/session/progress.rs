@@ -115,13 +115,19 @@ impl Sessions {
         self.enqueue(id, &[&notice.to_vec()], sending);
         self.begin_pack(id, sending);
         // A client takes a request for complete once it hears of this, so it follows the request's other outcomes.
-        let mut not_kept: Option<(i64, i64)> = None;
+        let mut not_kept: Option<NotKept> = None;
         for (number, outcome) in outcomes {
-            if let Some((first, last)) =
-                not_kept.filter(|it| it.0 < number && outcome != Outcome::NotKept)
+            let is_silent = outcome == Outcome::Silent;
+            let is_missing = is_silent || outcome == Outcome::NotKept;
+            if let Some(mut run) = not_kept
+                .take_if(|it| it.first < number && !(is_missing && it.is_silent == is_silent))
             {
-                self.send_not_kept(entry, (first, last.min(number.wrapping_sub(1))), sending);
-                not_kept = (last == number).then_some((number, number));
+                not_kept = (run.last == number).then_some(NotKept {
+                    first: number,
+                    ..run
+                });
+                run.last = run.last.min(number.wrapping_sub(1));
+                self.enqueue(id, &[&run.to_vec()], sending);
             }
             self.set_count(id, number);
             match outcome {
@@ -138,11 +144,21 @@ impl Sessions {
                     let reason = reason.map_or_else(unknown, String::from_utf8_lossy);
                     self.enqueue(id, &[&error_event(id, standing, &reason)], sending);
                 }
-                Outcome::NotKept => not_kept.get_or_insert((number, number)).1 = number,
+                Outcome::NotKept | Outcome::Silent => {
+                    let run = NotKept {
+                        cluster_session_id: id,
+                        attempt: entry.attempt,
+                        first: number,
+                        last: number,
+                        service_id: sending.service_id,
+                        is_silent,
+                    };
+                    not_kept.get_or_insert(run).last = number;
+                }
             }
         }
-        if let Some(numbers) = not_kept {
-            self.send_not_kept(entry, numbers, sending);
+        if let Some(run) = not_kept {
+            self.enqueue(id, &[&run.to_vec()], sending);
         }
         self.end_pack(sending);
         self.set_count(id, entry.count);
@@ -154,21 +170,5 @@ impl Sessions {
         if let Some(progress) = self.get_mut(id).and_then(|it| it.progress.as_mut()) {
             progress.count = count;
         }
-    }
-
-    fn send_not_kept(
-        &mut self,
-        entry: &CallerBound<'_>,
-        (first, last): (i64, i64),
-        sending: &mut Sending<'_>,
-    ) {
-        let notice = NotKept {
-            cluster_session_id: entry.cluster_session_id,
-            attempt: entry.attempt,
-            first,
-            last,
-            service_id: sending.service_id,
-        };
-        self.enqueue(entry.cluster_session_id, &[&notice.to_vec()], sending);
     }
 }

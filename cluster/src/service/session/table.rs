@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     client::local::ipc_egress,
+    consensus::egress_channel::publishable,
     consensus::{
         codecs::{log::SessionOpenEvent, snapshot},
         types::declared_version,
@@ -149,7 +150,7 @@ impl Session {
         aeron: &Aeron,
     ) -> Result<(), ContainerError> {
         let channel = (self.ipc_channel.as_deref()).unwrap_or(&self.response_channel);
-        let pending = aeron.async_add_publication(channel, self.response_stream_id);
+        let pending = aeron.async_add_publication(&publishable(channel), self.response_stream_id);
         self.egress = match pending {
             Ok(pending) => Egress::Adding(pending),
             Err(ClientError::Busy { .. }) => Egress::Ask,

@@ -431,12 +431,17 @@ impl ServiceState {
             return Ok(MOCKED_OFFER);
         }
         let header = self.header(session_id);
+        let is_outcome = self.outcomes.keeps(session_id, self.standing.log_position);
         let (sessions, mut sending, _) = self.sending();
         let sent = sessions.offer(&header, message, &mut sending);
         let sent = sent.ok_or(NotSent::UnknownSession { id: session_id })?;
         if sent.is_err_and(Refused::is_temporary) {
+            // All members have kept it, and the next report would tell the client that it has had it.
+            if is_outcome {
+                sessions.respond(&header, message, &mut sending);
+                return Ok(MOCKED_OFFER);
+            }
             self.kept.on_refused();
-            self.outcomes.on_refused();
         }
         self.offered(name, sent)
     }

@@ -246,9 +246,15 @@ fn a_client_reaches_neither_the_members_channels_nor_the_session_of_another() {
     stage.until("the client knows the new leader", |_| received.get() > 1);
     stage.run_for(SECOND_NS / 10);
     let received_before = received.get();
+    let counters = stage.counters(leader);
+    let session = counters
+        .iter()
+        .find(|it| it.type_id() == type_id::CLUSTER_SESSION);
+    let key = session.unwrap().key();
+    let cluster_session_id = i64::from_le_bytes(key[4..12].try_into().unwrap());
     let header = SessionMessageHeader {
         leadership_term_id: stage.state(leader).term,
-        cluster_session_id: 1,
+        cluster_session_id,
         timestamp: 0,
     };
     for (client, count) in [(&bob, 0), (&ann, 1)] {
@@ -262,7 +268,7 @@ fn a_client_reaches_neither_the_members_channels_nor_the_session_of_another() {
     let mut entries = Vec::new();
     push_query(&mut entries, b"count");
     let query = Query {
-        cluster_session_id: 1,
+        cluster_session_id,
         first_id: 1,
         log_position: 0,
         service_id: 0,

@@ -3,7 +3,10 @@
 
 use std::{error::Error, fs::OpenOptions, io::Read as _, io::Write as _};
 
-use taranis::{cluster::Cursor, typed::Consumer};
+use taranis::{
+    cluster::{Cursor, endpoints_from_env},
+    typed::Consumer,
+};
 
 use super::{ENDPOINTS, book::Book};
 
@@ -21,7 +24,7 @@ pub fn run(path: &str) -> Result<(), Box<dyn Error>> {
     file.set_len(lines.len() as u64)?;
     let last = lines.lines().last().and_then(|line| line.split(' ').next());
     let cursor = last.map_or(Ok(Cursor::START), str::parse)?;
-    for received in Consumer::<Book>::connect(ENDPOINTS, cursor)? {
+    for received in Consumer::<Book>::connect(&endpoints_from_env(ENDPOINTS), cursor)? {
         let (event, cursor) = received?;
         file.write_all(format!("{cursor} {event:?}\n").as_bytes())?;
     }

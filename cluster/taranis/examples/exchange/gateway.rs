@@ -2,7 +2,11 @@
 
 use std::{error::Error, path::Path, time::Duration};
 
-use taranis::{Now, cluster::ClusterError, typed::Gateway};
+use taranis::{
+    Now,
+    cluster::{ClusterError, endpoints_from_env},
+    typed::Gateway,
+};
 
 use super::{
     ENDPOINTS,
@@ -15,7 +19,8 @@ const INTERVAL_NS: i64 = 200_000;
 
 /// Sends orders until the cluster has `total` of them.
 pub fn run(id_file: &Path, total: u64) -> Result<(), Box<dyn Error>> {
-    let mut gateway = Gateway::<Book>::connect(ENDPOINTS, WINDOW)?.with_id_file(id_file)?;
+    let mut gateway =
+        Gateway::<Book>::connect(&endpoints_from_env(ENDPOINTS), WINDOW)?.with_id_file(id_file)?;
     let mut due_ns = Now::read().mono_ns;
     while gateway.committed() < Some(total) || gateway.in_flight() > 0 {
         let now = Now::read();

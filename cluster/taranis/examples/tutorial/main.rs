@@ -6,7 +6,7 @@ mod tests;
 use std::{env, error::Error, process::ExitCode};
 
 use taranis::Program;
-use taranis::cluster::{Query, QueryError, Rejection};
+use taranis::cluster::{Query, QueryError, Rejection, endpoints_from_env};
 use taranis::typed::{Client, Context, Data, Service, Typed};
 
 const ENDPOINTS: &str = "0=127.0.0.1:9002,1=127.0.0.1:9102,2=127.0.0.1:9202";
@@ -46,7 +46,7 @@ impl Service for Store {
 }
 
 pub fn run(arguments: &[String]) -> Result<ExitCode, Box<dyn Error>> {
-    let store = || Client::<Store>::connect(ENDPOINTS);
+    let store = || Client::<Store>::connect(&endpoints_from_env(ENDPOINTS));
     let value = match arguments {
         [_, op, key] if op == "get" => store()?.query(key)?,
         [_, op, key] if op == "delete" => store()?.request(&Request::Delete(key.into()))?,

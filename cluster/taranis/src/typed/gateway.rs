@@ -1,12 +1,12 @@
 //! The typed client that has many requests in flight, and never blocks.
 
-use std::{collections::VecDeque, io, os::fd::BorrowedFd, path::PathBuf, time::Duration};
+use std::{io, os::fd::BorrowedFd, path::PathBuf, time::Duration};
 
 use taranis_cluster::{
     client::{
         ShutdownHold,
         connection::{ClientDriver, client_of},
-        typed::{cluster_of, declare_version, renew_if_forgotten, take_replies},
+        typed::{cluster_of, declare_version, passed, renew_if_forgotten, take_replies},
     },
     service::typed::{Exchange, is_for_other_types},
 };
@@ -15,6 +15,7 @@ use super::{
     agreement::{Agreement, RETRY_NS},
     codec::{decode, encode_into},
     consumer::wait,
+    flight::Flight,
     id_file::{Acceptance, IdFile, Refusal},
     queries::Queries,
     service::{Service, last_version},
@@ -57,7 +58,7 @@ pub struct Gateway<S: Service> {
     window: usize,
     types: Types,
     agreement: Agreement,
-    flight: Flight<S::Request>,
+    flight: Flight<S::Request, S::Response>,
     queries: Queries<S>,
     /// The request that waits for room on the ingress. Its bytes are in `buffer`.
     unsent: Option<S::Request>,
@@ -77,13 +78,6 @@ pub struct Gateway<S: Service> {
     hold: Option<ShutdownHold>,
     aeron: Aeron,
     _own: Option<(SharedClient, ClientDriver)>,
-}
-
-/// The requests that have no outcome yet.
-struct Flight<R> {
-    requests: VecDeque<R>,
-    /// The cluster's number for the first, once it has said how many it has.
-    first: Option<u64>,
 }
 
 impl<S: Service> Gateway<S> {
@@ -126,10 +120,7 @@ impl<S: Service> Gateway<S> {
             window: window.max(1),
             types: Types::of::<S>(),
             agreement: Agreement::new(Exchange::Requests),
-            flight: Flight {
-                requests: VecDeque::new(),
-                first: None,
-            },
+            flight: Flight::new(),
             queries: Queries::new(),
             unsent: None,
             buffer: Vec::new(),
@@ -202,7 +193,7 @@ impl<S: Service> Gateway<S> {
     }
 
     /// Returns the id for [`Self::resume`], once the cluster has accepted the gateway. Store it before the first
-    /// request.
+    /// request. The cluster forgets a dropped gateway at once if it has no file, and this has not returned its id.
     pub fn caller_id(&self) -> Option<CallerId> {
         self.client.as_ref()?.caller_id()
     }
@@ -253,11 +244,11 @@ impl<S: Service> Gateway<S> {
         if self.state == ClientState::Ended {
             return Ok(0);
         }
-        let (flight, mut lost) = (&mut self.flight, 0);
+        let flight = &mut self.flight;
         let before = flight.requests.len() + usize::from(self.unsent.is_some());
         let mut is_bound = false;
         let polled = client.poll(&self.aeron, now, |event| match event {
-            ClientEvent::ResponsesLost { last, .. } => lost = last,
+            ClientEvent::ResponsesLost { last, .. } => flight.lost = flight.lost.max(last),
             ClientEvent::NewLeader { .. } | ClientEvent::Reconnected(_) => is_bound = true,
             _ => {}
         });
@@ -267,18 +258,17 @@ impl<S: Service> Gateway<S> {
             if reply.is_err_and(is_for_other_types) {
                 self.agreement.reopen();
             }
-            flight.end_unanswered(number - 1, &mut handler);
-            if let Some(request) = flight.take(number) {
-                let outcome = match reply {
-                    Ok(bytes) => decode(bytes).map_err(Into::into),
-                    Err(detail) => Err(ClusterError::Unanswerable {
-                        detail: detail.to_owned(),
-                    }),
-                };
-                handler(request, outcome);
-            }
+            let outcome = || match reply {
+                Ok(bytes) => decode(bytes).map_err(Into::into),
+                Err(detail) => Err(ClusterError::Unanswerable {
+                    detail: detail.to_owned(),
+                }),
+            };
+            flight.on_reply(number, outcome, &mut handler);
         });
-        flight.end_unanswered(lost, &mut handler);
+        if flight.is_unsettled() {
+            flight.settle(passed(client), &mut handler);
+        }
         self.queries.advance(client, &self.types, now);
         let has_session = client.session().is_some();
         let polled = polled.and_then(|()| self.await_acceptance(now));
@@ -426,20 +416,24 @@ impl<S: Service> Gateway<S> {
         if self.flight.first.is_some() {
             return is_agreed.map(drop);
         }
-        let Some((committed, id)) = client.committed().zip(client.caller_id()) else {
+        let Some(committed) = client.committed() else {
             return is_agreed.map(drop);
         };
-        self.earlier = (self.id_file.as_ref()).map_or(self.earlier, |it| it.began_after(id));
+        // Reading the id keeps the cluster from forgetting the gateway at its end.
+        let id = self.id_file.as_ref().and_then(|_| client.caller_id());
+        self.earlier =
+            (self.id_file.as_ref().zip(id)).map_or(self.earlier, |(file, id)| file.began_after(id));
         // Writing the file blocks, so a failure is not repeated at once.
         if is_agreed? && !(self.id_file.is_some() && self.trouble.is_pausing(now)) {
-            let (cluster, accepts_other_cluster) = cluster_of(client);
-            let acceptance = Acceptance {
-                id,
-                committed,
-                cluster,
-                accepts_other_cluster,
-            };
-            (self.id_file.as_mut()).map_or(Ok(()), |it| it.begin(acceptance))?;
+            if let Some((file, id)) = self.id_file.as_mut().zip(id) {
+                let (cluster, accepts_other_cluster) = cluster_of(client);
+                file.begin(Acceptance {
+                    id,
+                    committed,
+                    cluster,
+                    accepts_other_cluster,
+                })?;
+            }
             self.flight.first = Some(committed + 1);
             self.trouble.clear();
         }
@@ -484,14 +478,15 @@ impl<S: Service> Gateway<S> {
             self.agreement.release_outdated();
         } else if is_own && state == ClientState::Ended {
             let committed = self.client.as_ref().and_then(ClusterClient::committed);
-            self.flight.end_unanswered(committed.unwrap_or(0), handler);
+            self.flight.lost = committed.unwrap_or(0);
+            self.flight.settle(self.flight.lost, handler);
             let is_count_known = self.flight.requests.is_empty();
             let copy = || match (refusal, &error) {
                 (Some(refusal), _) => refusal.into(),
                 (None, ClusterError::Closed { why }) => ClusterError::Closed { why },
                 (None, _) => ClusterError::Expired,
             };
-            self.flight.end_up_to(u64::MAX, copy, handler);
+            self.flight.abandon(copy, handler);
             let may_renew = !self.is_resumed && (is_count_known || self.id_file.is_none());
             if is_expired && may_renew && self.renew() {
                 return self.trouble.note(ClientState::Retrying, error, now);
@@ -546,42 +541,6 @@ impl<S: Service> Drop for Gateway<S> {
         }
         if let Some(client) = self.client.take() {
             client.close(Now::read());
-        }
-    }
-}
-
-impl<R> Flight<R> {
-    /// Removes the oldest request if it has this number. Any other message to the client is no outcome.
-    #[inline]
-    fn take(&mut self, number: u64) -> Option<R> {
-        let request = (self.first == Some(number)).then(|| self.requests.pop_front())??;
-        self.first = Some(number + 1);
-        Some(request)
-    }
-
-    /// Ends the requests up to the number `last`, whose responses will not arrive.
-    #[inline]
-    fn end_unanswered<T>(
-        &mut self,
-        last: u64,
-        handler: &mut impl FnMut(R, Result<T, ClusterError>),
-    ) {
-        self.end_up_to(last, || ClusterError::AppliedUnanswered, handler);
-    }
-
-    #[inline]
-    fn end_up_to<T>(
-        &mut self,
-        last: u64,
-        error: impl Fn() -> ClusterError,
-        handler: &mut impl FnMut(R, Result<T, ClusterError>),
-    ) {
-        while let Some(request) = self
-            .first
-            .filter(|it| *it <= last)
-            .and_then(|it| self.take(it))
-        {
-            handler(request, Err(error()));
         }
     }
 }

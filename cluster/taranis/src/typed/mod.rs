@@ -31,6 +31,7 @@ mod codec;
 mod consumer;
 mod data;
 mod digest;
+mod flight;
 mod gateway;
 mod id_file;
 mod queries;

@@ -155,19 +155,22 @@ fn an_answer_that_is_too_long_is_an_error_with_length_and_limit_and_the_session_
     let place = Fixture::new("user-long");
     let (_node, client) = start(&place);
     let mut cluster = connect(&client, &place, TIMEOUT);
-    let expected = "8161 bytes to clusterSessionId=1 is too long; the limit is 8160";
     let error = cluster.request(b"8161").unwrap_err().to_string();
-    assert!(error.contains(expected), "{error}");
+    let id = cluster.session().unwrap().cluster_session_id();
+    let expected = format!("8161 bytes to clusterSessionId={id} is too long; the limit is 8160");
+    assert!(error.contains(&expected), "{error}");
     // This one is also longer than the session's queue may be.
     let error = cluster.request(b"20000000 ").unwrap_err().to_string();
     assert!(
-        error.contains("20000000 bytes to clusterSessionId=1 is too long"),
+        error.contains(&format!(
+            "20000000 bytes to clusterSessionId={id} is too long"
+        )),
         "{error}"
     );
     assert_eq!(cluster.request(b"8160").unwrap().len(), 8_160);
     wait_for("the service's error log has it", || {
         let mark = fs::read(place.disk.join("cluster/cluster-mark-service-0.dat")).unwrap();
-        String::from_utf8_lossy(&mark).contains(expected)
+        String::from_utf8_lossy(&mark).contains(&expected)
     });
 }
 
@@ -247,7 +250,7 @@ fn a_request_that_is_too_long_for_the_log_is_an_error_and_the_session_goes_on() 
         ..ClusterContext::new(&place.ingress)
     };
     // The leader tells a caller how long a message may be, and drops that of any other client.
-    let dropped = "131041 bytes from clusterSessionId=1 is too long for the log";
+    let dropped = "131041 bytes from clusterSessionId=ID is too long for the log";
     let new = || ClusterClient::new(context.clone()).unwrap();
     for (options, expected) in [
         (new().at_least_once(), dropped),
@@ -255,7 +258,9 @@ fn a_request_that_is_too_long_for_the_log_is_an_error_and_the_session_goes_on() 
     ] {
         let mut cluster = BlockingClient::with_client(&client, options).unwrap();
         let error = cluster.request(&vec![b'0'; 131_041]).unwrap_err();
-        assert!(error.to_string().contains(expected), "{error}");
+        let id = cluster.session().unwrap().cluster_session_id();
+        let expected = expected.replace("ID", &id.to_string());
+        assert!(error.to_string().contains(&expected), "{error}");
         assert_eq!(cluster.request(b"7").unwrap().len(), 7);
     }
 }

@@ -247,9 +247,14 @@ fn a_gateway_that_cannot_begin_keeps_trying() {
     assert!(matches!(own.request(&mut first), (1, Ok(1))));
     assert!(first.error().is_none());
 
+    // It takes no place from another.
     let mut second = own.gateway();
-    own.await_state(&mut second, ClientState::Retrying);
-    assert!(second.error().unwrap().to_string().contains("max_callers"));
+    own.await_state(&mut second, ClientState::Ready);
+
+    let mut full = OwnNode::start("own-refused", &[("cluster.max_callers", "0")]);
+    let mut refused = full.gateway();
+    full.await_state(&mut refused, ClientState::Retrying);
+    assert!(refused.error().unwrap().to_string().contains("max_callers"));
 }
 
 /// A client's build of [`Sum`] whose events are too narrow for large sums.

@@ -71,14 +71,24 @@ mod buggy {
     }
 }
 
-/// Runs a command of the page, and expects the lines that the page shows, apart from log positions.
+/// Removes the ids of sessions, which are random.
+fn without_sessions(text: &str) -> String {
+    let is_id = |c: char| c.is_ascii_digit() || "= ".contains(c);
+    let parts = text.split("session").map(|it| it.trim_start_matches(is_id));
+    Vec::from_iter(parts).join("session ")
+}
+
+/// Runs a command of the page, and expects the lines that the page shows, apart from log positions and sessions.
 fn run(project: &Project, (arguments, expected): (&str, &str)) {
     let output = project.command(arguments).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(output.status.success(), "{arguments}: {text}");
     for line in expected.lines().filter(|line| *line != "...") {
         let line = line.trim_start_matches(|c: char| c == ' ' || c.is_ascii_digit());
-        assert!(text.contains(line), "{arguments}: no `{line}` in {text}");
+        assert!(
+            without_sessions(&text).contains(&without_sessions(line)),
+            "{arguments}: no `{line}` in {text}"
+        );
     }
 }
 

@@ -154,15 +154,17 @@ fn the_commands_decode_a_running_log_and_its_snapshot_and_a_replay_stops_at_a_re
     let mut nodes = Nodes::configure("log-command", None, 1, &[]);
     start(&mut nodes, 0, Build::Old);
     nodes.await_leader();
-    let mut follow = on_files(&nodes, 0, "log --follow --session 2");
-    end_with_this_thread(&mut follow);
-    let mut follow = follow.stdout(Stdio::piped()).spawn().unwrap();
     let bid = |last: &str| format!("{}{last}", "a".repeat(23));
     run(
         &nodes,
         request(&nodes, &format!("--exactly-once {}", bid("1"))),
         0,
     );
+    let opened = |it: &Value| it["session_id"].as_i64();
+    let next = events(&nodes, "").iter().find_map(opened).unwrap() + 1;
+    let mut follow = on_files(&nodes, 0, &format!("log --follow --session {next}"));
+    end_with_this_thread(&mut follow);
+    let mut follow = follow.stdout(Stdio::piped()).spawn().unwrap();
     take_snapshot(&nodes, &[0], 0);
     run(
         &nodes,
@@ -170,10 +172,13 @@ fn the_commands_decode_a_running_log_and_its_snapshot_and_a_replay_stops_at_a_re
         0,
     );
     let mut lines = BufReader::new(follow.stdout.take().unwrap()).lines();
-    has(&lines.next().unwrap().unwrap(), "open session=2");
     has(
         &lines.next().unwrap().unwrap(),
-        &format!("message session=2 \"{}\"", bid("\\x1b")),
+        &format!("open session={next}"),
+    );
+    has(
+        &lines.next().unwrap().unwrap(),
+        &format!("message session={next} \"{}\"", bid("\\x1b")),
     );
     follow.kill().unwrap();
     follow.wait().unwrap();

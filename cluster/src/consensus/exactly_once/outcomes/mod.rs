@@ -55,8 +55,10 @@ pub(crate) enum Outcome<'a> {
     },
     /// The reason, unless that is no longer kept.
     Rejection(Option<&'a [u8]>),
-    /// A response is not kept, or this member's service has given none.
+    /// A response is not kept, or it is no longer known whether there was one.
     NotKept,
+    /// This service has given neither a response nor a rejection during the request.
+    Silent,
 }
 
 /// The outcomes that one service has given to all callers with a window.
@@ -68,8 +70,6 @@ pub(crate) struct KeptOutcomes {
     length: usize,
     /// The session and the log position of the latest request of such a caller.
     current: Option<(i64, i64)>,
-    /// The length of the record of the latest offer, if that is kept.
-    offered: usize,
     spares: Vec<Vec<u8>>,
 }
 
@@ -107,7 +107,7 @@ impl Chunk {
                         if !matches!(rest.first(), None | Some(&(REQUEST | TIME))) {
                             continue;
                         }
-                        Outcome::NotKept
+                        Outcome::Silent
                     }
                     TIME => {
                         let time;
@@ -213,8 +213,7 @@ impl KeptOutcomes {
     /// session's own request. `kind` is not `End`.
     #[inline]
     pub(crate) fn on_offer(&mut self, session: i64, position: i64, kind: AnswerKind, bytes: &[u8]) {
-        self.offered = 0;
-        if self.current != Some((session, position)) {
+        if !self.keeps(session, position) {
             return;
         }
         let Some(Entry { data, .. }) = self.callers.of_session_mut(session) else {
@@ -234,27 +233,18 @@ impl KeptOutcomes {
         } else {
             chunk.bytes.push(TOO_LONG);
         }
-        self.offered = chunk.bytes.len() - before;
-        data.length += self.offered;
-        self.length += self.offered;
+        let added = chunk.bytes.len() - before;
+        data.length += added;
+        self.length += added;
         if data.length > self.limits.caller || self.length > self.limits.total {
             self.make_room(session);
         }
     }
 
-    /// Takes back the last offer, which was refused. The service may repeat it.
-    #[cold]
-    pub(crate) fn on_refused(&mut self) {
-        let length = std::mem::take(&mut self.offered);
-        let Some((session, _)) = self.current else {
-            return;
-        };
-        self.change(session, |kept, _, _| {
-            if let Some(chunk) = kept.chunks.back_mut() {
-                chunk.bytes.truncate(chunk.bytes.len() - length);
-                kept.length -= length;
-            }
-        });
+    /// Returns whether what the service offers to `session` at this log position is an outcome.
+    #[inline]
+    pub(crate) fn keeps(&self, session: i64, position: i64) -> bool {
+        self.current == Some((session, position))
     }
 
     /// Shrinks the outcomes of `session` to its limit, and then those of the largest callers to the common one.

@@ -135,25 +135,21 @@ fn a_request_whose_own_responses_exceed_the_limit_keeps_its_rejection() {
     let mut kept = bound(SMALL);
     kept.on_message(1, 1, 0);
     (0..5).for_each(|_| kept.on_offer(1, 1, Message, &[0; 20_000]));
-    kept.on_refused();
     kept.on_offer(1, 1, Rejection, b"no");
     assert!(kept.since(1, 1).eq([(1, Outcome::Rejection(None))]));
 }
 
 #[test]
-fn only_accepted_offers_to_the_sender_during_its_request_are_kept() {
+fn only_offers_to_the_sender_during_its_request_are_kept() {
     let mut kept = bound(SMALL);
     kept.on_message(1, 1, 5);
     kept.on_message(1, 2, 6);
-    kept.on_offer(1, 2, Message, b"refused");
-    kept.on_refused();
     kept.on_offer(1, 2, Message, b"one");
     kept.on_offer(2, 2, Message, b"to another");
-    kept.on_refused();
     kept.on_offer(1, 3, Message, b"from a timer");
     let (timestamp, bytes) = (6, &b"one"[..]);
     let response = Outcome::Response { timestamp, bytes };
-    assert!(kept.since(1, 1).eq([(1, Outcome::NotKept), (2, response)]));
+    assert!(kept.since(1, 1).eq([(1, Outcome::Silent), (2, response)]));
 }
 
 #[test]

@@ -2,7 +2,10 @@
 
 use taranis_runtime::{clock::Now, sbe::Message};
 
-use super::{departures::Departures, replies::Replies};
+use super::{
+    departures::Departures,
+    replies::{Replies, Wait},
+};
 use crate::{
     consensus::{
         codecs::{
@@ -16,7 +19,11 @@ use crate::{
         component::{Component, Due, needs},
         error::ModuleError,
         events::Event,
-        sessions::{LogPublisher, SessionState, Sessions, Time, open::check::SLICE},
+        sessions::{
+            LogPublisher, SessionState, Sessions, Time,
+            limits::{Limited, Places},
+            open::check::SLICE,
+        },
     },
 };
 
@@ -164,19 +171,23 @@ impl CallerBinding {
         else {
             return true;
         };
+        let has_room = Places(sessions, Limited::Callers).has_room(&session.response);
         let (callers, ids) = (&sessions.callers, &mut sessions.ids);
         let mut half = || ids.draw_token().unwrap_or_default();
         let settings = sessions.messenger.settings();
-        let (principal, max) = (&session.encoded_principal, settings.max_callers);
+        let (principal, has_others) = (&session.encoded_principal, settings.service_count > 1);
         let judged = match settings.rules {
             Rules::Strict => callers
                 .table
-                .judge(bind, principal, max, || CallerId(half(), half())),
+                .judge(bind, principal, has_room, || CallerId(half(), half())),
             Rules::Mixed | Rules::Aeron => Err(BindCode::NotStrict),
         };
         let grant = match judged {
             Ok(grant) => grant,
             Err(code) => {
+                if code == BindCode::TooManyCallers {
+                    sessions.refused_for = Some(Limited::Callers);
+                }
                 self.replies.refuse(Bound::refusing(bind, code));
                 return true;
             }
@@ -196,7 +207,12 @@ impl CallerBinding {
         let longest = longest.saturating_sub(SessionMessageHeader::LENGTH);
         let bound = Bound::confirming(&entry, longest, supports_packs);
         sessions.callers.wants_packing |= entry.keeps_outcomes();
-        self.replies.confirm(bound, end, entry.has_wanted());
+        let wait = match entry.has_wanted() {
+            true => Wait::BeforeEnd,
+            false if has_others && entry.wanted == i64::MAX => Wait::BeforeBound,
+            false => Wait::None,
+        };
+        self.replies.confirm(bound, end, wait);
         true
     }
 

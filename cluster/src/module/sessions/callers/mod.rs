@@ -63,6 +63,13 @@ impl Callers {
         self.wants_packing
     }
 
+    /// Notes that the client of a session gives up its caller, which no other process can resume.
+    pub(super) fn on_release(&mut self, session: i64) {
+        if !self.gone.contains(&session) {
+            self.gone.push_back(session);
+        }
+    }
+
     /// Notes that a client has closed its session, and with that has given up a caller that has no
     /// window.
     pub(super) fn on_client_close(&mut self, session: i64) {

@@ -23,19 +23,28 @@ struct Reply {
     is_sent: bool,
     /// The log position after the `CallerBound` entry.
     position: i64,
-    /// Whether the services repeat answers at that entry, so that an end mark must follow.
-    needs_end: bool,
+    wait: Wait,
+}
+
+/// Where a response waits until all services have read past its entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wait {
+    None,
+    /// A new window thus knows all services that report to it before it sends.
+    BeforeBound,
+    /// The services repeat answers at that entry, so an end mark must follow.
+    BeforeEnd,
 }
 
 impl Replies {
     /// Queues a response for when the log is committed up to `position`. Before that, its count
     /// may include messages that are lost later.
-    pub(super) fn confirm(&mut self, bound: Bound, position: i64, needs_end: bool) {
+    pub(super) fn confirm(&mut self, bound: Bound, position: i64, wait: Wait) {
         self.uncommitted.push_back(Reply {
             bound,
             is_sent: false,
             position,
-            needs_end,
+            wait,
         });
     }
 
@@ -44,7 +53,7 @@ impl Replies {
             bound,
             is_sent: false,
             position: 0,
-            needs_end: false,
+            wait: Wait::None,
         };
         self.unsent.insert(bound.cluster_session_id, reply);
     }
@@ -86,14 +95,16 @@ impl Replies {
             let Some(session) = open.get(id).filter(|session| session.is_open()) else {
                 return false;
             };
-            if !reply.is_sent {
+            let mut is_read =
+                || *read.get_or_insert_with(&services_position) >= Some(reply.position);
+            if !reply.is_sent && (reply.wait != Wait::BeforeBound || is_read()) {
                 reply.is_sent = session.egress.send(&reply.bound);
                 work += usize::from(reply.is_sent);
             }
-            if !reply.is_sent || !reply.needs_end {
+            if !reply.is_sent || reply.wait != Wait::BeforeEnd {
                 return !reply.is_sent;
             }
-            let is_ended = *read.get_or_insert_with(&services_position) >= Some(reply.position)
+            let is_ended = is_read()
                 && session.egress.send(&Repeated {
                     cluster_session_id: id,
                     attempt: reply.bound.attempt,

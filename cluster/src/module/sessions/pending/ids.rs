@@ -4,16 +4,19 @@
 //! opens a new publication. A Taranis client proves that the session is its own by returning a
 //! resume token, but Aeron's clients identify themselves only by the session id. In a cluster that
 //! authenticates its clients, that id is therefore a secret.
+//!
+//! Clients of several clusters may share an egress stream, on which only the session id tells their
+//! messages apart. Each leader therefore skips a random number of ids.
 
 use std::fmt;
 
 use taranis_archive::secret_rng::{Key, SecretRng, seeded_key, system_key};
 use taranis_runtime::{cycle::Rng, io::Disk};
 
-/// The lowest secret session id, which is also the size of the range of secret ids. The upper half
-/// of the positive numbers stays free, because a leader that uses sequential ids continues after
-/// the highest id in the log.
-const FIRST: u64 = 1 << 61;
+use crate::consensus::exactly_once::FIRST_SECRET_ID;
+
+/// The most ids that a leader skips.
+const SKIPPED_MAX: u64 = 1 << 36;
 
 /// A random key from the kernel, or `None` if it is unavailable, as in a simulation.
 #[derive(Clone, Copy)]
@@ -85,10 +88,19 @@ impl SessionIds {
         self.secrets.as_mut().map(|secrets| secrets.draw_token())
     }
 
+    /// Moves a new leader's ids away from those of any other cluster, including a copy of this one.
+    pub(crate) fn skip(&mut self) {
+        let skipped = self
+            .secrets
+            .as_mut()
+            .map_or(0, |it| it.next_u64() % SKIPPED_MAX);
+        self.next = self.next.saturating_add_unsigned(skipped);
+    }
+
     /// Returns the id for a connect request to this leader.
     pub(crate) fn take(&mut self, is_secret: bool) -> i64 {
         let id = match self.secrets.as_mut().filter(|_| is_secret) {
-            Some(rng) => (FIRST + rng.next_u64() % FIRST).cast_signed(),
+            Some(rng) => FIRST_SECRET_ID + rng.draw_token() % FIRST_SECRET_ID,
             None => self.next,
         };
         self.next = self.next.max(id.saturating_add(1));

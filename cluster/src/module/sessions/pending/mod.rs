@@ -101,6 +101,10 @@ impl ConnectRequests {
         self.by_image.ids(image).next().is_some()
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &ConnectRequest> {
+        self.queue.iter()
+    }
+
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut ConnectRequest> {
         self.queue.iter_mut()
     }

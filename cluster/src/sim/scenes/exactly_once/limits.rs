@@ -1,7 +1,11 @@
 //! Clients that the cluster refuses or forgets, and leaders that do not know callers.
 
 use super::*;
-use crate::consensus::codecs::callers::Bind;
+use crate::{
+    client::local::{egress_alias, egress_stream_id},
+    consensus::codecs::callers::Bind,
+    node::metrics::metrics_of,
+};
 
 /// Asserts that a request is refused unsent, for a reason that contains `expected`.
 #[track_caller]
@@ -34,6 +38,70 @@ fn a_closed_client_frees_its_place_at_once_and_a_vanished_one_keeps_it() {
     client.ask(&mut stage, 2, 2);
     replace(&client, &stage, false);
     expect_refusal(&client, &mut stage, "cluster.max_callers");
+}
+
+/// Returns the value of a member's first series whose name and labels contain `part`.
+fn metric(stage: &Stage, member: usize, part: &str) -> Option<i64> {
+    let text = metrics_of(health::sample(stage, member)).into_text();
+    let mut series = text.lines().filter(|it| !it.starts_with('#'));
+    series
+        .find(|it| it.contains(part))?
+        .rsplit_once(' ')?
+        .1
+        .parse()
+        .ok()
+}
+
+#[test]
+fn a_closed_window_keeps_its_place_only_if_its_id_was_read() {
+    let (mut stage, client, leader) = started(|it| it.cluster.context.max_callers = 1);
+    for (id, is_read) in [(1, false), (2, true)] {
+        let job = ClusterClient::new(context(&stage)).unwrap().with_window(4);
+        client.command(|hand, now| hand.client.replace(job).unwrap().close(now));
+        stage.run_for(300 * MS);
+        client.command(move |hand, _| {
+            let job = hand.client.as_ref().unwrap();
+            assert!(job.committed() == Some(0) && (!is_read || job.caller_id().is_some()));
+        });
+        replace(&client, &stage, true);
+        match is_read {
+            false => client.ask(&mut stage, id, id),
+            true => expect_refusal(&client, &mut stage, "cluster.max_callers"),
+        }
+    }
+    stage.run_for(1_500 * MS);
+    for part in [
+        "cluster_callers{",
+        "cluster_callers_max{",
+        "cause=\"callers_full\"",
+    ] {
+        assert_eq!(metric(&stage, leader, part), Some(1), "{part}");
+    }
+}
+
+#[test]
+fn a_members_own_clients_take_no_place_from_others() {
+    let (mut stage, client, leader) = started(|it| {
+        (
+            it.cluster.context.max_sessions,
+            it.cluster.context.max_callers,
+        ) = (2, 2);
+    });
+    client.ask(&mut stage, 1, 1);
+    let mut own = context(&stage);
+    own.egress_channel += &format!("|alias={}", egress_alias(9));
+    own.egress_stream_id = egress_stream_id(1);
+    let contexts = [own.clone(), context(&stage), own];
+    for (id, context) in (2..).zip(contexts) {
+        client.add(context);
+        client.ask(&mut stage, id, id);
+    }
+    let is_refusing = |stage: &Stage| metric(stage, leader, "cause=\"sessions_full\"");
+    assert_eq!(is_refusing(&stage), Some(0));
+    client.add(context(&stage));
+    stage.run_for(1_500 * MS);
+    assert_eq!(is_refusing(&stage), Some(1));
+    assert_eq!(metric(&stage, leader, "cluster_sessions{"), Some(2));
 }
 
 /// Gives the puppet a new client without options, and drops the old one without a word.

@@ -157,3 +157,20 @@ fn a_client_passes_over_an_address_that_another_cluster_has_taken() {
         client.ask(&mut stage, 3, 2);
     }
 }
+
+/// Clients of several clusters may share an egress stream, on which only the session id tells their messages apart.
+#[test]
+fn two_clusters_give_out_different_session_ids() {
+    let [one, other] = [1, 2].map(|seed| {
+        let (mut stage, id) = (Stage::new(seed).started().0, Shared::default());
+        let (client, shared) = (Puppet::start(&mut stage), id.clone());
+        stage.run_for(300 * MS);
+        client.command(move |hand, _| {
+            let session = hand.client.as_mut().unwrap().session().unwrap();
+            shared.set(session.cluster_session_id());
+        });
+        stage.until("the id is known", |_| id.get() != 0);
+        id.get()
+    });
+    assert!(one.abs_diff(other) > 1 << 20, "{one} and {other}");
+}

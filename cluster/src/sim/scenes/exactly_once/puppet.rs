@@ -8,6 +8,8 @@ type Command = Box<dyn FnOnce(&mut Hand, Now) + Send>;
 pub(super) struct Hand {
     aeron: Aeron,
     pub(super) client: Option<ClusterClient>,
+    /// Earlier clients, which keep their sessions.
+    earlier: Vec<ClusterClient>,
     /// The client is not polled until this time.
     deaf_until_ns: i64,
 }
@@ -55,6 +57,7 @@ impl Puppet {
             let mut hand = Hand {
                 aeron,
                 client: Some(client),
+                earlier: Vec::new(),
                 deaf_until_ns: i64::MIN,
             };
             agent("puppet", move |cycle| {
@@ -63,6 +66,9 @@ impl Puppet {
                 while let Ok(command) = commands.1.try_recv() {
                     command(&mut hand, now);
                     work += 1;
+                }
+                for client in &mut hand.earlier {
+                    client.poll(&hand.aeron, now, |_| {}).unwrap();
                 }
                 let listens = now.mono_ns >= hand.deaf_until_ns;
                 if let Some(client) = hand.client.as_mut().filter(|_| listens) {
@@ -87,6 +93,12 @@ impl Puppet {
 
     pub(super) fn command(&self, command: impl FnOnce(&mut Hand, Now) + Send + 'static) {
         self.commands.send(Box::new(command)).unwrap();
+    }
+
+    /// Goes on with a further client.
+    pub(super) fn add(&self, context: ClusterContext) {
+        let new = ClusterClient::new(context).unwrap().exactly_once();
+        self.command(|hand, _| hand.earlier.extend(hand.client.replace(new)));
     }
 
     pub(super) fn stop_polling_for(&self, ns: u64) {

@@ -1,7 +1,7 @@
 //! Every request of a window gets its outcome once, whatever happens to the leader (09 §19.4 O 11).
 
 use super::{
-    trader::{Heard, Trader, Wish, obliging, outcomes},
+    trader::{Heard, StandIn, Trader, Wish, obliging, outcomes},
     *,
 };
 use crate::consensus::codecs::callers::OutcomesRecord;
@@ -139,4 +139,81 @@ fn members_forget_the_outcomes_that_their_client_has_received() {
     stage.snapshot(&ALL);
     let lengths = ALL.map(|it| kept_length(&stage, it));
     assert!(lengths.iter().all(|it| *it < 48 << 10), "{lengths:?}");
+}
+
+/// The second service has few outcomes to repeat, so it has passed all requests long before the first one.
+#[test]
+fn an_outcome_comes_only_from_the_service_that_has_answered() {
+    let wishes: [fn(u64) -> Wish; 2] = [
+        |number| match number % 7 {
+            0 => Wish::Reject,
+            _ => Wish::Send(3_000),
+        },
+        |number| match number % 7 {
+            0 => Wish::Reject,
+            3 => Wish::Ignore,
+            _ => Wish::Send(3_000),
+        },
+    ];
+    for wish in wishes {
+        let mut stage = Stage::with_service(obliging);
+        stage.set = |it| it.cluster.context.service_count = 2;
+        stage.start_with_second_services(ALL, |_| StandIn);
+        let leader = stage.settle();
+        let mut trader = Trader::start(&mut stage, 512, wish);
+        apply_unheard(&mut stage, &trader, 500);
+        stage.kill(leader);
+        stage.mend_wire();
+        trader.trade(&mut stage, 600, 600);
+        stage.run_for(100 * MS);
+        assert_eq!(trader.count(), 600);
+        for number in 1..=600 {
+            let outcome = match wish(number) {
+                Wish::Reject => Heard::Rejection(number),
+                _ => Heard::Response(number),
+            };
+            assert!(trader.heard.contains(&outcome), "{outcome:?}");
+        }
+    }
+}
+
+#[test]
+fn a_response_is_not_lost_because_its_offer_met_back_pressure() {
+    for is_killed in [false, true] {
+        let wish = |_| Wish::OfferOnce;
+        let (mut stage, mut trader) = start(with_roster, 256, wish);
+        apply_unheard(&mut stage, &trader, 256);
+        if is_killed {
+            let leader = stage.leader().unwrap();
+            stage.kill(leader);
+        }
+        stage.mend_wire();
+        trader.trade(&mut stage, 256, 256);
+        assert_eq!(trader.heard, outcomes(1..=256, wish));
+    }
+}
+
+/// The trader panics at any error of its client.
+#[test]
+fn a_slow_repetition_of_outcomes_is_not_taken_for_a_silent_leader() {
+    let wish = |_| Wish::Send(8_000);
+    let (mut stage, mut trader) = start(with_roster, 1_000, wish);
+    apply_unheard(&mut stage, &trader, 1_000);
+    let leader = stage.leader().unwrap();
+    stage.kill(leader);
+    stage.mend_wire();
+    let until_ns = stage.now_ns() + 35 * SECOND_NS;
+    while stage.now_ns() < until_ns {
+        let count = trader.count();
+        trader.last_polled.set(i64::MAX);
+        while trader.count() == count {
+            stage.run_for(20_000);
+        }
+        trader.last_polled.set(0);
+        stage.run_for(400 * MS);
+    }
+    assert!(trader.count() < 1_000);
+    trader.last_polled.set(i64::MAX);
+    trader.trade(&mut stage, 1_000, 1_000);
+    assert_eq!(trader.heard, outcomes(1..=1_000, wish));
 }

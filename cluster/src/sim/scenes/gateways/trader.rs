@@ -9,6 +9,8 @@ pub(super) enum Wish {
     Send(u16),
     /// It offers two short responses.
     OfferTwo,
+    /// It offers a long response once, whatever comes of that.
+    OfferOnce,
     Reject,
     Ignore,
 }
@@ -25,7 +27,7 @@ pub(super) enum Heard {
 /// Returns what a client hears of these requests if nothing is lost.
 pub(super) fn outcomes(numbers: RangeInclusive<u64>, wish: fn(u64) -> Wish) -> Vec<Heard> {
     let outcome = |number| match wish(number) {
-        Wish::Send(_) => vec![Heard::Response(number)],
+        Wish::Send(_) | Wish::OfferOnce => vec![Heard::Response(number)],
         Wish::OfferTwo => vec![Heard::Response(number); 2],
         Wish::Reject => vec![Heard::Rejection(number)],
         Wish::Ignore => vec![],
@@ -47,9 +49,38 @@ pub(super) fn obliging(counting: Counting) -> Service {
             }
             [1] => (0..2).try_for_each(|_| respond(cluster, session.unwrap(), &response)),
             [2] => Err(Rejection::new(counting.count.get().to_string()).into()),
+            [4] => {
+                response.resize(8_000, 0);
+                _ = session.unwrap().offer(cluster, &response);
+                Ok(())
+            }
             _ => Ok(()),
         }
     })
+}
+
+/// A second service, which responds to the requests that [`obliging`] ignores, and to no others.
+pub(super) struct StandIn;
+
+impl ClusteredService for StandIn {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        _: i64,
+        request: &[u8],
+    ) -> Handled {
+        if let Some((number, [3])) = request.split_first_chunk::<8>() {
+            session
+                .unwrap()
+                .send(cluster, &[*number, [0; 8]].concat())?;
+        }
+        Ok(())
+    }
+
+    fn on_take_snapshot(&mut self, _: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
+        Ok(Snapshot::InPieces(Box::new(std::iter::empty())))
+    }
 }
 
 fn request(number: u64, wish: Wish) -> Vec<u8> {
@@ -58,6 +89,7 @@ fn request(number: u64, wish: Wish) -> Vec<u8> {
         Wish::OfferTwo => vec![1],
         Wish::Reject => vec![2],
         Wish::Ignore => vec![3],
+        Wish::OfferOnce => vec![4],
     };
     [&number.to_le_bytes()[..], &wish].concat()
 }

@@ -45,8 +45,8 @@ fn a_follower_that_needs_a_second_catch_up_at_once_does_not_wait_for_a_timeout()
     messages.assert_logged(None, "clashing sessionId");
 }
 
-/// A stopped replay is revoked, which ends the follower's image unless it has added the live log. Here
-/// `StopCatchup` does not reach the follower for two seconds.
+/// A stopped replay ends the follower's image unless it has added the live log. Here `StopCatchup` does not
+/// reach the follower for two seconds. The replay is closed and not revoked, so that Java's services read its rest.
 #[test]
 fn the_replay_runs_until_the_follower_has_left_it() {
     /// The flags of a revoked stream's heartbeat, and their offset.
@@ -54,6 +54,7 @@ fn the_replay_runs_until_the_follower_has_left_it() {
     let (mut stage, follower) = start(MS / 10);
     stage.kill(follower);
     stage.call(5);
+    let leader = stage.leader().unwrap();
     let (messages, revocations) = (Messages::capture(), Shared::default());
     let watch = |stage: &mut Stage, fate: Fate| {
         let (revocations, mut host) = (revocations.clone(), None);
@@ -72,10 +73,13 @@ fn the_replay_runs_until_the_follower_has_left_it() {
     let joins = |_: &mut Stage| messages.count(Some(follower), "-> FOLLOWER_CATCHUP joined") > 0;
     stage.until("it catches up", joins);
     stage.run_for(2_000_000_000);
-    assert_eq!(revocations.get(), 0);
+    let replays = |it: &mut Stage| it.counter(leader, type_id::REPLAY_SESSIONS);
+    assert_eq!(replays(&mut stage), Some(1));
     watch(&mut stage, Fate::Pass);
     stage.settle();
-    stage.until("the replay is stopped", |_| revocations.get() > 0);
+    stage.until("the replay is stopped", |it| replays(it) == Some(0));
+    stage.run_for(1_000_000_000);
+    assert_eq!(revocations.get(), 0);
     messages.assert_not_logged("log disconnected from leader");
 }
 

@@ -85,14 +85,17 @@ impl ClusteredService for Selfish {
 /// indication of the cause. The other members must therefore report it.
 #[test]
 fn a_service_that_sends_only_where_it_leads_is_named_by_the_others() {
+    let messages = Messages::capture();
     let mut cluster = start(3, || Selfish);
     cluster.watch(10 * MS, 20 * SECOND_NS, |it| it.leader().is_some());
     cluster.run_for(SECOND_NS);
     let leader = cluster.leader().unwrap();
     for member in 0..3 {
-        let errors = cluster
-            .observer
-            .counter(member, type_id::CONSENSUS_MODULE_ERRORS);
-        assert_eq!(errors, Some(i64::from(member != leader)), "member {member}");
+        let text = format!("consensus-module-0-{member}: service=0 has not sent 1 messages");
+        assert_eq!(
+            messages.count(None, &text),
+            usize::from(member != leader),
+            "member {member}"
+        );
     }
 }

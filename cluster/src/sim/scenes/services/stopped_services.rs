@@ -176,3 +176,19 @@ fn a_snapshot_waits_for_a_stopped_service_which_holds_back_the_clients() {
     assert_eq!(of_all(&scene.stage, type_id::LEADERSHIP_TERM_ID), terms);
     assert_eq!(scene.load.sessions(), 1);
 }
+
+#[test]
+fn an_abort_ends_a_member_whose_service_is_stopped() {
+    const ABORT: i64 = 6;
+    let mut scene = Scene::start(Stage::new(1), |settings| {
+        be_patient(settings);
+        settings.cluster.context.service_count = 2;
+        settings.cluster.context.termination_timeout = Nanos(SECOND_NS as i64);
+    });
+    scene.pause_and_compare();
+    scene.stop_service();
+    let toggle = health::control_toggle(&scene.stage, scene.leader);
+    assert!(toggle.compare_and_set(NEUTRAL, ABORT));
+    let have_ended = |stage: &mut Stage| ALL.into_iter().all(|it| !stage.is_alive(it));
+    scene.stage.until("all members have ended", have_ended);
+}

@@ -5,11 +5,12 @@ mod shown;
 use std::{fs, path::Path};
 
 /// The functions that are re-exported. Any other name in lower case counts as a module or a crate.
-const FUNCTIONS: [&str; 10] = [
+const FUNCTIONS: [&str; 11] = [
     "allowed_cores",
     "client_of",
     "decode",
     "encode",
+    "endpoints_from_env",
     "from_stored",
     "pin_current_thread",
     "run_member",
