@@ -7,7 +7,7 @@ use super::{
     Catalog, Changes,
     coverage::Coverage,
     index::EntryContent,
-    layout::{BadCatalog, ENTRY_CHECKSUM_AT, ENTRY_STATE_AT},
+    layout::{BadCatalog, ENTRY_STATE_AT},
 };
 use crate::{
     checksum::Checksum,
@@ -72,10 +72,8 @@ impl Catalog {
         let mut changes = Changes::default();
         if let Some(slot) = self.entries.get_mut(&id) {
             slot.checksum = checksum.of(&slot.body());
-            changes.write(
-                slot.at + ENTRY_CHECKSUM_AT,
-                slot.checksum.to_le_bytes().to_vec(),
-            );
+            // The stamp covers the checksum.
+            changes.write(slot.at, slot.header());
         }
         changes
     }

@@ -133,7 +133,7 @@ pub(crate) fn first_mismatch(
 
 /// Returns the encoded entries for a range of a segment, if it has a checksum file. An entry that
 /// cannot be read is 0.
-pub(super) fn words(
+pub(crate) fn words(
     disk: &dyn Disk,
     directory: &Path,
     segment: SegmentName,

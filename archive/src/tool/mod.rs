@@ -9,6 +9,7 @@
 //! can still start after a power failure at any point.
 
 mod dump;
+mod frame_checksums;
 mod marks;
 mod migrate;
 mod segments;

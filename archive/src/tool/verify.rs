@@ -1,9 +1,12 @@
 //! Verifies the frames of recordings against their catalog entries, and adds checksums to both
 //! (07 §10.1).
 
-use std::ops::{ControlFlow, Range};
+use std::{
+    ops::{ControlFlow, Range},
+    path::Path,
+};
 
-use super::{ArchiveTool, ToolError, at, segments::damaged};
+use super::{ArchiveTool, ToolError, at, frame_checksums::FrameChecksums, segments::damaged};
 use crate::{
     catalog::{
         CatalogError, Recording, Stop,
@@ -14,15 +17,12 @@ use crate::{
     checksum::Checksum,
     codecs::RecordingState,
     context::TornTail,
-    frame::{HEADER, put_session_id},
     recorder::Evidence,
     recorder::ahead,
     segment::{SegmentFiles, SegmentName},
     sums,
 };
 
-/// The number of frames whose checksums are stored in one write.
-const FRAMES_PER_WRITE: usize = 1024;
 /// The most damaged ranges that a finding lists.
 const RANGES_SHOWN: usize = 10;
 
@@ -112,8 +112,8 @@ impl ArchiveTool<'_> {
     }
 
     /// Adds checksums to the catalog entry and all frames of one stopped recording, or of all valid
-    /// ones, and returns their ids. If it is interrupted, some frames lack checksums until it is
-    /// run again.
+    /// ones, and returns their ids. Sector checksums stay in force. If it is interrupted, a segment may
+    /// count as damaged until it is run again.
     ///
     /// # Errors
     /// [`ToolError`] for an unknown id, a recording that is damaged or has no stop position, or a
@@ -130,23 +130,27 @@ impl ArchiveTool<'_> {
             let stop = recording
                 .stop
                 .ok_or_else(|| damaged(id, "has no stop position: verify it first"))?;
-            // The new bytes would not match the sector checksums, and must not hide damage.
-            if self.catalog.has_sums(id)
-                && let Some(damage) = self.damage(&recording, stop.position)?
-            {
-                return Err(damaged(id, damage));
+            let (directory, has_sums) = (self.directory.clone(), self.catalog.has_sums(id));
+            // New checksums must not hide damage. An interrupted run only looks like it.
+            if has_sums && let Some(damage) = self.damage(&recording, stop.position)? {
+                for segment in recording.segments_with_data(stop.position) {
+                    let frames = self.frame_checksums(&directory, &recording, segment, checksum);
+                    if !frames.is_ok_and(|it| it.is_sound(self.disk).unwrap_or(false)) {
+                        return Err(damaged(id, damage));
+                    }
+                }
             }
-            let changes = self.catalog.covered(id, Coverage::None);
-            self.write(changes)?;
             for segment in recording.segments_with_data(stop.position) {
-                let mut sums = Vec::new();
-                self.reader()
-                    .walk(&recording, segment, stop.position, |offset, _, payload| {
-                        sums.push((offset, checksum.of(payload)));
-                        Ok(ControlFlow::Continue(()))
-                    })?;
+                let frames = self.frame_checksums(&directory, &recording, segment, checksum)?;
+                if self.may_write && has_sums {
+                    let path = sums::path_of(&directory, segment);
+                    frames
+                        .store_sector_checksums(self.disk)
+                        .map_err(at(&path))?;
+                }
                 if self.may_write {
-                    self.put_checksums(segment, &sums)?;
+                    let path = segment.path_in(&directory);
+                    frames.store(self.disk).map_err(at(&path))?;
                 }
             }
             let changes = self.catalog.checksummed(id, checksum);
@@ -155,26 +159,27 @@ impl ArchiveTool<'_> {
         Ok(ids)
     }
 
-    fn put_checksums(
+    /// Computes the checksums of a stopped recording's frames in one segment.
+    fn frame_checksums<'d>(
         &mut self,
+        directory: &'d Path,
+        recording: &Recording,
         segment: SegmentName,
-        sums: &[(u64, i32)],
-    ) -> Result<(), ToolError> {
-        let path = segment.path_in(&self.directory);
-        for frames in sums.chunks(FRAMES_PER_WRITE) {
-            let (first, last) = (frames[0].0, frames[frames.len() - 1].0);
-            let mut bytes = vec![0; (last - first) as usize + HEADER];
-            self.disk
-                .read_at(&path, first, &mut bytes)
-                .map_err(at(&path))?;
-            for (offset, sum) in frames {
-                put_session_id(&mut bytes[(offset - first) as usize..], *sum);
-            }
-            self.disk
-                .write_at(&path, first, &bytes)
-                .map_err(at(&path))?;
-        }
-        Ok(self.disk.sync(&path).map_err(at(&path))?)
+        checksum: Checksum,
+    ) -> Result<FrameChecksums<'d>, ToolError> {
+        let (start, mut frames) = (recording.start_position, Vec::new());
+        let stop = recording.stop.map_or(start, |it| it.position);
+        self.reader()
+            .walk(recording, segment, stop, |offset, _, payload| {
+                frames.push((offset, checksum.of(payload)));
+                Ok(ControlFlow::Continue(()))
+            })?;
+        Ok(FrameChecksums {
+            directory,
+            segment,
+            range: start.max(segment.base)..stop.min(recording.geometry.next_base(segment.base)),
+            frames,
+        })
     }
 
     fn verify_one(

@@ -400,6 +400,31 @@ fn the_tool_names_damage_and_leaves_the_recording_valid() {
 }
 
 #[test]
+fn adding_frame_checksums_keeps_the_sector_checksums_wherever_it_is_interrupted() {
+    let finishes = |changes| {
+        let mut world = World::new(1).with_checksums(true);
+        let end = world.append(None, &[900; 75]);
+        world.stop_archive_after(0);
+        let first = world.tool_until(changes, |tool| tool.checksum(Checksum::Crc32, None));
+        world.tool(|tool| tool.checksum(Checksum::Crc32, None));
+        assert_eq!(world.verified(true, Some(Checksum::Crc32)), ["Sound"]);
+        world.start_archive();
+        assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
+        world.stop_archive_after(0);
+
+        // A frame's checksum does not cover its reserved value.
+        world.flip("0-0.rec", 24);
+        assert!(
+            world.verified(false, None)[0].contains("0-0.rec is damaged from position 0 to 512")
+        );
+        let again = world.tool_until(usize::MAX, |tool| tool.checksum(Checksum::Crc32c, None));
+        assert!(again.is_err());
+        first.is_ok()
+    };
+    assert!((0..40).any(finishes));
+}
+
+#[test]
 fn the_tool_leaves_a_recording_valid_whose_damaged_segment_has_no_checksum_file() {
     let mut world = World::new(1).with_checksums(true);
     let end = world.append(None, &[992; 3]);

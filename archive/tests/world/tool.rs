@@ -74,7 +74,7 @@ impl World {
         world
     }
 
-    fn tool_until<T>(
+    pub(crate) fn tool_until<T>(
         &mut self,
         changes: usize,
         work: impl FnOnce(&mut ArchiveTool<'_>) -> Result<T, ToolError>,
