@@ -9,11 +9,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_archive::{catalog, segment::SegmentName};
+use taranis_archive::{
+    catalog::{self, Catalog},
+    segment::SegmentName,
+};
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
-    io::OsDisk,
+    io::{Disk as _, OsDisk},
     mem::dir_lock::LOCK_FILE_NAME,
     scheduler::Probe,
 };
@@ -32,11 +35,12 @@ const PERMANENT: [&str; 4] = [
     roster_file::FILE_NAME,
 ];
 
-/// A segment file that this process has open.
-struct OpenSegment {
+/// A segment or a permanent file that this process has open.
+struct OpenFile {
     descriptor: OsString,
     id: FileId,
     name: String,
+    is_written: bool,
 }
 
 /// The files of an archive directory or a cluster directory.
@@ -46,7 +50,7 @@ struct StoredFiles {
     lock: Option<FileId>,
     /// Each of [`PERMANENT`], once it has been seen.
     permanent: [Option<FileId>; PERMANENT.len()],
-    segments: Vec<OpenSegment>,
+    open: Vec<OpenFile>,
 }
 
 impl StoredFiles {
@@ -56,7 +60,7 @@ impl StoredFiles {
             lock: identity_of(&directory.join(LOCK_FILE_NAME)).ok(),
             directory,
             permanent: Default::default(),
-            segments: Vec::new(),
+            open: Vec::new(),
         };
         files.find_new();
         files
@@ -67,62 +71,82 @@ impl StoredFiles {
         self.find_new();
         let permanent = PERMANENT.into_iter().zip(self.permanent);
         let permanent = permanent.filter_map(|(name, id)| Some((name, id?)));
-        let segments = self.segments.iter().map(|it| (&*it.name, it.id));
+        let open = self.open.iter().map(|it| (&*it.name, it.id));
         let lock = self.lock.map(|id| (LOCK_FILE_NAME, id));
-        segments
-            .chain(permanent)
-            .chain(lock)
-            .find_map(|(name, id)| {
-                let path = self.directory.join(name);
-                let is_lost = match identity_of(&path) {
-                    Ok(found) if name == LOCK_FILE_NAME => found != id,
-                    Ok((device, _)) => device != id.0,
-                    // Any other error may pass, and says nothing about the name.
-                    Err(error) => [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory]
-                        .contains(&error.kind()),
-                };
-                is_lost.then_some(path)
-            })
+        open.chain(permanent).chain(lock).find_map(|(name, id)| {
+            let path = self.directory.join(name);
+            let is_lost = match identity_of(&path) {
+                Ok(found) if name == LOCK_FILE_NAME => found != id,
+                Ok(found) => found.0 != id.0 || self.writes_elsewhere(name, found),
+                // Any other error may pass, and says nothing about the name.
+                Err(error) => {
+                    [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory].contains(&error.kind())
+                }
+            };
+            (is_lost && self.is_needed(name)).then_some(path)
+        })
+    }
+
+    /// Returns whether this process writes to a file of this name, but not to the one that has the name now.
+    fn writes_elsewhere(&self, name: &str, found: FileId) -> bool {
+        let written = || (self.open.iter()).filter(|it| it.is_written && it.name == name);
+        written().next().is_some() && written().all(|it| it.id != found)
+    }
+
+    /// Returns false for a segment that the catalog no longer covers. The archive has deleted that one itself.
+    fn is_needed(&self, name: &str) -> bool {
+        let Ok(Some(segment)) = SegmentName::parse(name) else {
+            return true;
+        };
+        let file = OsDisk.read(&self.directory.join(catalog::layout::FILE_NAME));
+        let Some(catalog) = file.ok().and_then(|it| Catalog::decode(&it, None).ok()) else {
+            return true;
+        };
+        catalog.get(segment.recording_id).is_some_and(|it| {
+            segment.base >= it.segment_base(it.start_position)
+                && it.stop.is_none_or(|stop| segment.base < stop.position)
+        })
     }
 
     fn find_new(&mut self) {
         for (name, id) in PERMANENT.into_iter().zip(&mut self.permanent) {
             *id = id.or_else(|| identity_of(&self.directory.join(name)).ok());
         }
-        // The catalog comes first. Only an archive has segments.
-        if self.permanent[0].is_some()
-            && let Ok(segments) = self.open_segments()
-        {
-            self.segments = segments;
+        if let Ok(open) = self.open_files() {
+            self.open = open;
         }
     }
 
-    /// Asks the kernel for the open segment files, so that the recorder has no part in the check.
-    fn open_segments(&self) -> io::Result<Vec<OpenSegment>> {
+    /// Asks the kernel for the open files, so that their writers have no part in the check.
+    fn open_files(&self) -> io::Result<Vec<OpenFile>> {
         let directory = fs::canonicalize(&self.directory)?;
-        let segment_of = |entry: fs::DirEntry| {
+        let file_of = |entry: fs::DirEntry| {
             let (descriptor, target) = (entry.file_name(), fs::read_link(entry.path()).ok()?);
             let name = target.file_name()?.to_str()?.trim_end_matches(" (deleted)");
-            let is_segment = matches!(SegmentName::parse(name), Ok(Some(_)));
-            let before = self.segments.iter().find(|it| it.descriptor == descriptor);
-            let (name, id) = if is_segment && target.parent() == Some(&directory) {
+            let is_watched =
+                PERMANENT.contains(&name) || matches!(SegmentName::parse(name), Ok(Some(_)));
+            let before = self.open.iter().find(|it| it.descriptor == descriptor);
+            let (name, id) = if is_watched && target.parent() == Some(&directory) {
                 (name, fs::metadata(entry.path()).ok()?)
             } else if SegmentName::parse_deleted(name).is_some() {
-                // The archive renames a segment before it deletes it.
+                // The archive has renamed it for deletion, and may use its name again.
                 return None;
             } else {
                 let (before, id) = (before?, fs::metadata(entry.path()).ok()?);
                 (before.id == (id.dev(), id.ino())).then_some((&*before.name, id))?
             };
+            // The mode of the link is that of the descriptor.
+            let is_written = !entry.metadata().ok()?.permissions().readonly();
             // The descriptor may have been closed and reused meanwhile.
-            (fs::read_link(entry.path()).ok()? == target).then(|| OpenSegment {
+            (fs::read_link(entry.path()).ok()? == target).then(|| OpenFile {
                 descriptor,
+                is_written,
                 id: (id.dev(), id.ino()),
                 name: name.to_owned(),
             })
         };
         let entries = fs::read_dir("/proc/self/fd")?;
-        Ok(entries.flatten().filter_map(segment_of).collect())
+        Ok(entries.flatten().filter_map(file_of).collect())
     }
 }
 
@@ -279,6 +303,36 @@ mod tests {
             assert_names(error, name);
             assert!(lacks_data);
         }
+    }
+
+    #[test]
+    fn a_copy_in_the_place_of_a_file_is_named_if_the_node_writes_only_to_the_original() {
+        for name in [SEGMENT, PERMANENT[0], node_state::FILE_NAME] {
+            for (writes, reopens) in [(true, false), (true, true), (false, false)] {
+                let mut kept = Vec::new();
+                let (error, _) = after("watch-replaced", |dir, near, _| {
+                    let mut options = fs::OpenOptions::new();
+                    let open = options.read(true).write(writes);
+                    kept.push(open.open(dir.join(name)).unwrap());
+                    fs::copy(dir.join(name), near).unwrap();
+                    fs::rename(near, dir.join(name)).unwrap();
+                    kept.extend(reopens.then(|| open.open(dir.join(name)).unwrap()));
+                });
+                match writes && !reopens {
+                    true => assert_names(error, name),
+                    false => assert_eq!(error, None),
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn an_open_segment_may_go_once_the_catalog_no_longer_has_it() {
+        let unharmed = after("watch-purged", |dir, _, _| {
+            fs::remove_file(dir.join(SEGMENT)).unwrap();
+            fs::write(dir.join(PERMANENT[0]), Catalog::new(4_096, None).image()).unwrap();
+        });
+        assert_eq!(unharmed, (None, false));
     }
 
     #[test]
