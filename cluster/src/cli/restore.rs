@@ -42,7 +42,8 @@ use crate::{
         identity::{Claim, Identity},
     },
     node::{
-        NodeError, NodeSettings, archive_client, checks::file_systems::existing,
+        NodeError, NodeSettings, archive_client,
+        checks::file_systems::{existing, has_files},
         stopped_member::draw,
     },
     replay::recorded::{Event, EventKind, RecordedLog, ReplayError, snapshot::time_unit_of},
@@ -250,7 +251,7 @@ impl<'a> Restore<'a> {
         let is_inside = |source: &&PathBuf| existing(into).starts_with(existing(source));
         let fault = if sources.iter().any(is_inside) {
             "lies inside the source"
-        } else if fs::read_dir(into).is_ok_and(|mut it| it.next().is_some()) {
+        } else if has_files(into) {
             "is not empty"
         } else {
             return Ok(());

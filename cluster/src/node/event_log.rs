@@ -9,6 +9,7 @@ use std::{
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
+    io::follow_links,
 };
 use taranis_transport::driver::EventLogReader;
 
@@ -37,7 +38,8 @@ impl EventWriter {
             None => Box::new(io::stdout()),
         };
         let max_length = process.event_log_file_max_length.map(|bytes| bytes.0);
-        let limit = process.event_log_filename.clone().zip(max_length);
+        let path = process.event_log_filename.as_deref().map(follow_links);
+        let limit = path.zip(max_length);
         Ok(Self {
             events,
             output,

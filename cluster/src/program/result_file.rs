@@ -7,7 +7,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::io::permissions::{create_new, write_file};
+use taranis_runtime::io::{
+    follow_links,
+    permissions::{create_new, write_file},
+};
 use tempfile::{Builder, NamedTempFile};
 
 /// An output file that is checked for writability before the work begins, and replaced only when
@@ -27,9 +30,9 @@ impl ResultFile {
     /// Fails if the target is a directory, or if the temporary file cannot be created.
     pub fn prepare(target: &Path) -> io::Result<Self> {
         // Follow a symbolic link, so that its target is replaced and the link remains.
-        let target = match fs::read_link(target) {
-            Ok(_) if !is_open(target) => fs::canonicalize(target)?,
-            _ => target.to_owned(),
+        let target = match is_open(target) {
+            true => target.to_owned(),
+            false => follow_links(target),
         };
         match fs::metadata(&target) {
             Ok(found) if found.is_dir() => return Err(io::ErrorKind::IsADirectory.into()),

@@ -120,6 +120,8 @@ fn a_cluster_goes_back_to_before_a_request_and_keeps_its_old_directories_out() {
         "{text}"
     );
     let flags = flags + " --accept-loss";
+    // A new volume counts as empty.
+    fs::create_dir_all(into.join("lost+found")).unwrap();
     let (status, text) = restore(&nodes, source, &flags, &into);
     assert_eq!(status, Some(0), "{text}");
     assert!(files_of(&nodes, source) == before, "the source has changed");

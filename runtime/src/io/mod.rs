@@ -54,7 +54,7 @@ pub use probes::{
 };
 pub use queues::{IoQueues, Wake};
 pub use secrets::{OsSecrets, SecretSource};
-pub use setup::{Disk, MemoryDisk, OsDisk, whole_file};
+pub use setup::{Disk, MemoryDisk, OsDisk, links::follow_links, whole_file};
 pub use socket::{Interest, IoFailure, Multicast, Socket, SocketOptions, SocketToken};
 pub(crate) use ticket::{AgentId, Lane, Tickets};
 pub use ticket::{Full, Ticket, is_network_ticket, ticket_key};

@@ -243,12 +243,17 @@ pub fn remove_log_buffers(directory: &Path) -> Result<(), DirectoryError> {
 /// # Errors
 /// Returns [`DirectoryError::File`] if a file cannot be removed.
 pub fn remove(directory: &Path) -> Result<(), DirectoryError> {
+    /// The directory has files that are not the driver's, or it is a link or a mount point.
+    const KEPT: [io::ErrorKind; 3] = [
+        io::ErrorKind::DirectoryNotEmpty,
+        io::ErrorKind::NotADirectory,
+        io::ErrorKind::ResourceBusy,
+    ];
     empty(directory)?;
     let lock = directory.join(LOCK_FILE_NAME);
     unless_absent(fs::remove_file(&lock), &lock)?;
     match fs::remove_dir(directory) {
-        // The directory contains files that are not the driver's.
-        Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
+        Err(error) if KEPT.contains(&error.kind()) => Ok(()),
         removed => unless_absent(removed, directory),
     }
 }
@@ -458,6 +463,9 @@ mod tests {
         remove(&dir).unwrap();
         assert_eq!(fs::read_dir(&dir).unwrap().count(), 1);
         fs::remove_file(dir.join("notes.txt")).unwrap();
+        std::os::unix::fs::symlink(&dir, fresh.join("link")).unwrap();
+        remove(&fresh.join("link")).unwrap();
+        assert!(fresh.join("link").is_dir());
         remove(&dir).unwrap();
         remove(&dir).unwrap();
         assert!(!dir.exists());

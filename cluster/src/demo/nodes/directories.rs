@@ -8,7 +8,10 @@ use std::{
 use taranis_runtime::{io::permissions::create_directories, mem::space::free_bytes};
 use tempfile::TempDir;
 
-use crate::{demo::error::DemoError, storage::temporary::temporary_directory};
+use crate::{
+    demo::error::DemoError, node::checks::file_systems::has_files,
+    storage::temporary::temporary_directory,
+};
 
 /// The shared memory that the Aeron directories of three nodes and a client may need.
 const SHM_NEEDED: u64 = 512 << 20;
@@ -38,7 +41,7 @@ impl Directories {
             Ok::<_, DemoError>(path)
         };
         let root = match keep {
-            Some(dir) if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) => {
+            Some(dir) if has_files(dir) => {
                 return Err(DemoError::NotEmpty(dir.to_owned()));
             }
             Some(dir) => create_directories(dir)

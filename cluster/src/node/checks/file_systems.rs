@@ -31,6 +31,15 @@ use crate::{
 /// The types of the file systems that keep their files only in memory.
 pub const IN_MEMORY: [&str; 3] = ["tmpfs", "hugetlbfs", "ramfs"];
 
+/// The directory that a new volume has at its root.
+pub(crate) const LOST_AND_FOUND: &str = "lost+found";
+
+/// Returns whether a directory has more than a new volume has.
+pub(crate) fn has_files(directory: &Path) -> bool {
+    let mut entries = fs::read_dir(directory).into_iter().flatten();
+    entries.any(|it| !it.is_ok_and(|it| it.file_name() == LOST_AND_FOUND))
+}
+
 /// Returns the canonical path of a directory, or of its nearest ancestor if it does not exist yet.
 pub fn existing(directory: &Path) -> PathBuf {
     let absolute = path::absolute(directory).unwrap_or_else(|_| directory.to_owned());

@@ -29,7 +29,7 @@ use crate::{
         roster::{Incarnation, Roster, Standing, Stored},
     },
     module::membership::settings::Mode,
-    node::{NodeSettings, founding::allow_successor},
+    node::{NodeSettings, checks::file_systems::LOST_AND_FOUND, founding::allow_successor},
     storage::{
         identity_files::{self, IdentityFiles},
         member_ids,
@@ -378,7 +378,7 @@ fn check_empty(directory: &Path, both: Directories<'_>) -> Result<(), OperatorEr
     for entry in entries {
         let entry = entry.map_err(of_file(directory))?;
         let (name, path) = (entry.file_name(), entry.path());
-        let is_harmless = [LOCK_FILE_NAME, "lost+found", &interrupted]
+        let is_harmless = [LOCK_FILE_NAME, LOST_AND_FOUND, &interrupted]
             .iter()
             .any(|it| name == *it);
         // One of the two directories may lie inside the other.

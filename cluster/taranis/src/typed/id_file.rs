@@ -24,8 +24,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::io::permissions::{create_new, without_others};
-use taranis_runtime::io::whole_file::read_text;
+use taranis_runtime::io::{
+    follow_links,
+    permissions::{create_new, without_others},
+    whole_file::read_text,
+};
 
 use crate::cluster::{CallerId, ClusterError};
 
@@ -187,7 +190,7 @@ impl IdFile {
     /// sent before this has succeeded.
     pub(super) fn begin(&mut self, acceptance: Acceptance) -> Result<(), ClusterError> {
         let Acceptance { id, committed, .. } = acceptance;
-        let path = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
+        let path = follow_links(&self.path);
         let fail = |error| error_of(&self.path, error);
         let directory = File::open(path.with_file_name(".")).map_err(fail)?;
         // The lock orders two processes that start together. Some network file systems have none for directories.
@@ -407,6 +410,18 @@ mod tests {
         file.end(5);
         assert_eq!(Record::read(&path).unwrap().unwrap().ended_after, Some(5));
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o400);
+    }
+
+    #[test]
+    fn the_first_file_is_created_behind_a_link_unless_its_volume_is_missing() {
+        let dir = FreshDir::on_disk("id-file-volume");
+        let link = dir.join("link");
+        symlink("volume/id", &link).unwrap();
+        let begin = || IdFile::read(link.clone())?.begin(accepted(id("1"), 0));
+        assert!(begin().is_err());
+        fs::create_dir(dir.join("volume")).unwrap();
+        begin().unwrap();
+        assert!(link.is_symlink() && dir.join("volume/id").is_file());
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! a catalog or to read a recording log. These calls may therefore block, and return their results
 //! directly. From the first duty cycle on, all file I/O goes through [`FileOps`](super::FileOps).
 
+pub(super) mod links;
 pub mod whole_file;
 
 use std::{
