@@ -268,7 +268,8 @@ impl From<StorageError> for OperatorError {
 
 /// The possible reasons why a member does not answer a remote tool.
 const SILENCE: &str = "\nexpected the ingress endpoint of a running member that can send UDP to \
-    this machine, and --key if it requires encryption; Java members do not answer";
+    this machine, and --key if it requires encryption; Java members do not answer, nor does a node \
+    without keys to another user";
 
 /// Returns a function that wraps an error in `OperatorError::File` for the given path. A refusal by
 /// the system gets its remedy.

@@ -15,7 +15,7 @@ use super::{CLI, refused};
 use crate::{
     cli::remote::parse_endpoint,
     client::{ENDPOINTS_VARIABLE, endpoints_from_env},
-    node::{NodeError, NodeSettings, checks::listeners::look_up},
+    node::{NodeError, NodeSettings, checks::listeners::is_same_endpoint},
 };
 
 /// The flags for a cluster's endpoints, the user and the keys.
@@ -60,7 +60,7 @@ impl Endpoint {
 
     /// Returns whether `other` is this endpoint, by its text or by its address.
     pub(crate) fn is(&self, other: &str) -> bool {
-        self.address == other || look_up(other).is_some_and(|it| look_up(&self.address) == Some(it))
+        is_same_endpoint(&self.address, other)
     }
 
     /// Returns the endpoints in the variable, which stands in for `--endpoints`.

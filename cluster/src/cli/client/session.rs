@@ -21,7 +21,8 @@ const ATTEMPT_NS: i64 = 5_000_000_000;
 /// follower's redirect is never mistaken for one to the same member.
 const UNKNOWN_ID: i32 = i32::MAX;
 const UNREACHABLE: &str = "Check the endpoints, and that the members can reach this machine. If they \
-    require encryption, they must trust the key of this command's driver, or of --key";
+    require encryption, they must trust the key of this command's driver, or of --key. A node without \
+    keys does not answer another user";
 
 /// The flags for a session with a cluster.
 #[derive(Debug, Args)]

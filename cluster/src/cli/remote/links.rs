@@ -21,6 +21,7 @@ use crate::{
     consensus::protocol::Code,
     module::MemberRole,
     node::NodeError,
+    node::checks::listeners::is_same_endpoint,
 };
 
 /// The maximum number of members that are contacted.
@@ -114,7 +115,8 @@ impl Links {
         let own = of_members.iter().find_map(named);
         let (mut count, given) = (0, self.context.endpoints.len());
         for (index, link) in self.links.iter().enumerate().take(given) {
-            let is_listed = self.members.iter().any(|it| it.endpoint == link.endpoint);
+            let mut listed = self.members.iter().map(|it| &it.endpoint);
+            let is_listed = listed.clone().any(|it| *it == link.endpoint);
             match own.zip(named(&index)) {
                 _ if is_listed || of_members.contains(&index) => count += 1,
                 Some(((_, ours), (_, theirs))) if ours == theirs => count += 1,
@@ -122,7 +124,7 @@ impl Links {
                     let (one, other) = (self.links[member].endpoint.clone(), link.endpoint.clone());
                     return Err(OperatorError::TwoClusters { one, other });
                 }
-                None => {}
+                None => count += usize::from(listed.any(|it| is_same_endpoint(it, &link.endpoint))),
             }
         }
         Ok([count, given])

@@ -271,6 +271,12 @@ fn bind(address: SocketAddr) -> io::Result<()> {
     std::net::UdpSocket::bind(address).map(drop)
 }
 
+/// Returns whether two endpoints have the same text or the same address. It resolves them only if their ports agree.
+pub(crate) fn is_same_endpoint(one: &str, other: &str) -> bool {
+    let has_same_port = one.rsplit(':').next() == other.rsplit(':').next();
+    one == other || has_same_port && look_up(one).is_some_and(|it| look_up(other) == Some(it))
+}
+
 /// Resolves an endpoint. Like the driver, it prefers IPv4.
 pub(crate) fn look_up(endpoint: &str) -> Option<SocketAddr> {
     (endpoint.trim().to_socket_addrs().ok()?).min_by_key(SocketAddr::is_ipv6)

@@ -123,8 +123,8 @@ impl LocalUsers {
         let (user, directory) = (check.refused.take()?, check.directory.display());
         let text = format!(
             "the datagrams of user {user} are refused: a node without keys admits only users who may write \
-             {directory}; give both keys, or let that directory's group write it, add the user to the group, \
-             and restart the node"
+             {directory}; give both keys, or add the user to that directory's group, and restart the node \
+             with umask 007"
         );
         Some(text.into())
     }
