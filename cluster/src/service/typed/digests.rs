@@ -222,9 +222,7 @@ impl StateDigests {
                 return Some(HAS_DIED);
             }
         }
-        let [last, before] = helper.clones_ns.unwrap_or_default();
-        let is_slow = last > SLOW_CLONE_NS || last.min(before) > SLOW_CLONES_NS;
-        (is_slow && !is_awaited).then_some(TOO_SLOW)
+        (are_clones_slow(helper) && !is_awaited).then_some(TOO_SLOW)
     }
 
     fn collect(&mut self) -> Digest {
@@ -245,12 +243,18 @@ impl StateDigests {
         seconds.cast_signed()
     }
 
-    /// A replay passes the periods faster than they have passed, and must keep the same bounds.
+    /// A replay passes the periods faster than they have passed, and must keep the same bounds. Clones that are
+    /// too slow are left out, and saying so needs no rest.
     fn is_rested(&self, helper: &Helper) -> bool {
         let rest_ns = self.period_seconds(helper).saturating_mul(SECOND_NS / 2);
-        self.length <= SMALL_STATE
-            || !helper.is_busy() && self.now_ns >= self.cloned_ns.saturating_add(rest_ns)
+        let has_rested = self.now_ns >= self.cloned_ns.saturating_add(rest_ns);
+        self.length <= SMALL_STATE || !helper.is_busy() && (has_rested || are_clones_slow(helper))
     }
+}
+
+fn are_clones_slow(helper: &Helper) -> bool {
+    let [last, before] = helper.clones_ns.unwrap_or_default();
+    last > SLOW_CLONE_NS || last.min(before) > SLOW_CLONES_NS
 }
 
 #[cfg(test)]
@@ -407,6 +411,18 @@ mod tests {
         digests.now_ns = second * SECOND_NS;
         let left_out = digests.begin(at(second), &Sized(1 << 20), helper);
         left_out.map_or(Ok(()), |(_, it)| Err(it.unwrap_err().to_string()))
+    }
+
+    #[test]
+    fn a_digest_whose_own_clone_was_too_slow_is_reported_without_a_rest() {
+        for (clone_ns, is_due) in [(2 * SECOND_NS, true), (SLOW_CLONES_NS, false)] {
+            let (mut digests, mut helper) = (StateDigests::new(0), inline());
+            assert_eq!(clones(&mut digests, &mut helper, 1), Ok(()));
+            helper.clones_ns = Some([clone_ns; 2]);
+            digests.skip(1);
+            digests.on_progress(2 * SECOND_NS);
+            assert_eq!(digests.is_due(2, 10 * SECOND_NS, &helper), is_due);
+        }
     }
 
     #[test]

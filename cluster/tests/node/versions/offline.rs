@@ -161,7 +161,11 @@ fn the_commands_decode_a_running_log_and_its_snapshot_and_a_replay_stops_at_a_re
         0,
     );
     let opened = |it: &Value| it["session_id"].as_i64();
-    let next = events(&nodes, "").iter().find_map(opened).unwrap() + 1;
+    let next = events(&nodes, "--uncommitted")
+        .iter()
+        .find_map(opened)
+        .unwrap()
+        + 1;
     let mut follow = on_files(&nodes, 0, &format!("log --follow --session {next}"));
     end_with_this_thread(&mut follow);
     let mut follow = follow.stdout(Stdio::piped()).spawn().unwrap();
