@@ -149,7 +149,7 @@ impl Resumption {
         }
     }
 
-    /// Begins the comparison anew, and returns the position from which to replay. That is the cursor's own if all
+    /// Restarts the comparison, and returns the position from which to replay. That is the cursor's own if all
     /// before it has been purged. `may_have_gaps` is whether the recording may lack what the reader has had.
     pub(super) fn begin(
         &mut self,

@@ -30,7 +30,7 @@ struct Reply {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wait {
     None,
-    /// A new window thus knows all services that report to it before it sends.
+    /// Every service has then queued its first report to a new window, which may still arrive later.
     BeforeBound,
     /// The services repeat answers at that entry, so an end mark must follow.
     BeforeEnd,
