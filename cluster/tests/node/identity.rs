@@ -74,6 +74,9 @@ fn a_member_of_another_cluster_is_named_by_both_sides_and_a_wiped_one_joins() {
     fs::write(nodes.config(stranger), alone).unwrap();
     nodes.start_node(stranger);
     let theirs = await_identity(&nodes, &[stranger]);
+    nodes.until("the stranger leads its own cluster", || {
+        nodes.has_settled(stranger).then_some(())
+    });
     assert_ne!(theirs, ours);
     await_line(&nodes, stranger, &["has the ids 0,1,2 in cluster.members"]);
 
@@ -104,7 +107,7 @@ fn a_member_of_another_cluster_is_named_by_both_sides_and_a_wiped_one_joins() {
 #[test]
 fn a_member_exits_when_its_files_are_deleted_and_begins_anew_only_once_that_is_accepted() {
     let mut nodes = Nodes::start("node-deleted", 1, &[]);
-    await_identity(&nodes, &[0]);
+    nodes.await_first_leader();
     let archive = nodes.archive_dir(0);
     fs::rename(&archive, archive.with_extension("aside")).unwrap();
     let log = nodes.await_end(0);
@@ -133,7 +136,7 @@ pub(crate) fn start_and_accept_loss(nodes: &mut Nodes, ids: &[usize]) {
 #[test]
 fn a_member_that_lacks_nothing_accepts_no_loss() {
     let mut nodes = Nodes::start("node-whole", 1, &[]);
-    await_identity(&nodes, &[0]);
+    nodes.await_first_leader();
     nodes.terminate(0);
     let output = output_of_stopped(&nodes, 0, "accept-loss");
     let text = String::from_utf8_lossy(&output.stderr);
@@ -159,6 +162,7 @@ fn swap(one: &Path, other: &Path) {
 #[test]
 fn swapped_directories_and_the_archive_of_another_member_are_refused() {
     let mut nodes = Nodes::start("node-swapped", 2, &[]);
+    nodes.await_first_leader();
     let identity = await_identity(&nodes, &[0, 1]);
     (0..2).for_each(|id| nodes.kill(id));
 
