@@ -15,6 +15,8 @@ x-environment: &environment
     1,node-1:9002,node-1:9003,node-1:9004,node-1:0,node-1:9005|\
     2,node-2:9002,node-2:9003,node-2:9004,node-2:0,node-2:9005"
   AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT: 1s
+  # A static member founds no cluster without a place for its identity file.
+  TARANIS_MEMBERSHIP_IDENTITY_DIR: /var/lib/taranis
   TARANIS_METRICS_ENDPOINT: 0.0.0.0:9404
   TARANIS_OUTPUT_RETENTION_PERCENT: "20"
 

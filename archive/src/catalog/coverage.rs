@@ -44,6 +44,12 @@ impl Names {
         Self(entries.iter().map(|it| it.name.clone()).collect())
     }
 
+    /// Returns the highest recording id that has a checksum file.
+    pub(super) fn last_recording_id(&self) -> Option<i64> {
+        let segments = self.0.iter().filter_map(|it| sums::segment_of(it));
+        segments.map(|it| it.recording_id).max()
+    }
+
     /// Returns the base position of a recording's last segment that has a checksum file.
     pub(super) fn last_with_sums(&self, recording_id: i64) -> Option<i64> {
         // The dot follows the hyphen in ASCII.

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Aeron and earlier releases ignore the file, but every archive stores its start time in the mark
-//! file. A later time there means that another program has run since.
+//! file. A later time there means that another program has run since. Without a mark file, so does an
+//! interrupted recording that lacks the stamp of its checksums.
 
 use std::{io, path::Path};
 
@@ -88,6 +89,7 @@ pub(crate) struct LastRun {
     pub(crate) run: Option<Run>,
     /// Whether the file still holds them.
     is_stored: bool,
+    is_marked: bool,
     start_ms: i64,
 }
 
@@ -114,8 +116,30 @@ impl LastRun {
         Ok(Self {
             run,
             is_stored,
+            is_marked: marked_ms.is_some(),
             start_ms,
         })
+    }
+
+    /// Forgets the run if no mark file vouches for it, and the catalog shows another program's recording.
+    pub(crate) fn check(
+        &mut self,
+        disk: &mut dyn Disk,
+        directory: &Path,
+        catalog: &Catalog,
+    ) -> Result<(), CatalogError> {
+        let mut interrupted = catalog.from(i64::MIN).filter(|it| it.stop.is_none());
+        if self.is_marked || interrupted.all(|it| catalog.has_sums(it.id)) {
+            return Ok(());
+        }
+        // An archive without sector checksums stamps nothing.
+        let files = disk.list(directory).map_err(at(directory))?;
+        if (files.iter()).any(|it| Path::new(&it.name).extension() == Some("sum".as_ref())) {
+            (self.run, self.is_stored) = (None, false);
+            let path = directory.join(FILE_NAME);
+            remove_durably(disk, &path).map_err(at(&path))?;
+        }
+        Ok(())
     }
 
     /// Stores the settings of the run that begins. Call this after recovery and before anything is

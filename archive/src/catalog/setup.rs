@@ -36,7 +36,7 @@ pub enum CatalogError {
     /// The catalog is missing or blank, but segment files exist. A new catalog would lose those
     /// recordings.
     #[error(
-        "{path}: the catalog is missing or blank, but segment files such as {first} exist. Check archive.dir, and whether a copy is incomplete. Restore the catalog from a backup, or move the segment files aside to start with an empty archive"
+        "{path}: the catalog is missing or blank, but segment files such as {first} exist. Check archive.dir, and whether a copy is incomplete. Restore the catalog from a backup, or move the segment files and their .sum files aside to start with an empty archive"
     )]
     Gone {
         /// The path of the catalog file.
@@ -104,7 +104,7 @@ pub fn open(
     };
     if bytes.iter().all(|byte| *byte == 0) {
         let beside = disk.list(directory).map_err(at(directory))?;
-        if let Some(first) = beside.into_iter().find(|entry| is_segment(&entry.name)) {
+        if let Some(first) = beside.into_iter().find(|entry| is_of_segment(&entry.name)) {
             let first = first.name;
             return Err(CatalogError::Gone { path, first });
         }
@@ -245,6 +245,7 @@ pub(super) fn remove_durably(disk: &mut dyn Disk, path: &Path) -> io::Result<()>
     }
 }
 
-fn is_segment(name: &str) -> bool {
-    matches!(SegmentName::parse(name), Ok(Some(_)))
+/// Returns whether a file is a segment or its checksums.
+fn is_of_segment(name: &str) -> bool {
+    matches!(SegmentName::parse(name), Ok(Some(_))) || sums::segment_of(name).is_some()
 }

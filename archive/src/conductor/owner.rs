@@ -1,6 +1,6 @@
 //! Lets a replication name the owner of its source archive, so that it copies nothing from another
 //! archive that has taken over the source's address. An owner is a name that the application gives
-//! an archive at setup.
+//! an archive.
 //!
 //! Aeron's protocol has no field for this, so the name travels in a channel's `alias`, which other
 //! archives ignore. The destination moves it from the request's control channel to the response
@@ -8,6 +8,9 @@
 //! control session ends with the source's process, so the check covers the whole replication.
 
 use taranis_transport::uri::{ChannelUri, UriError, keys};
+
+/// Returns the name of an archive's owner, if it has one at present.
+pub(super) type OwnerName = Box<dyn Fn() -> Option<String> + Send>;
 
 const ALIAS_PREFIX: &str = "archive-owner-";
 

@@ -281,6 +281,10 @@ impl Replication {
         recordings: &Recordings,
         segments: &Segments,
     ) -> Result<(), Refusal> {
+        // Each attempt on a full disk would otherwise use up an entry of the catalog.
+        if self.session.order.dst_recording_id.is_none() {
+            recordings.must_have_space(services)?;
+        }
         let (order, store) = (&self.session.order, &mut services.store);
         let mtu = source.mtu_length;
         if let Some(most) = order.file_io_max_length.filter(|most| *most < mtu) {

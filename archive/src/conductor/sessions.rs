@@ -18,7 +18,7 @@ use taranis_transport::{
 
 use super::{
     counters::session_counter,
-    owner::refusal_reason,
+    owner::{OwnerName, refusal_reason},
     remote_channels::{allowed_response, pinned},
     setup::ArchiveSettings,
     store::CatalogStore,
@@ -56,7 +56,7 @@ pub(crate) struct Sessions {
     /// Each entry holds the last write to wait for, the request, and the response's relevant id.
     held: VecDeque<(Mark, ClientRequest, i64)>,
     access_control: AccessControl,
-    owner: Option<String>,
+    owner: OwnerName,
 }
 
 struct Scheduled {
@@ -73,7 +73,7 @@ pub(crate) struct NewSession<'a> {
 }
 
 impl Sessions {
-    pub(super) fn new(access_control: AccessControl, owner: Option<String>) -> Self {
+    pub(super) fn new(access_control: AccessControl, owner: OwnerName) -> Self {
         Self {
             sessions: IdMap::new(),
             schedule: BTreeSet::new(),
@@ -109,7 +109,7 @@ impl Sessions {
         (aeron, archive_id): (&Aeron, i64),
         now: Now,
     ) -> Result<(), String> {
-        refusal_reason(self.owner.as_deref(), request.response_channel).map_or(Ok(()), Err)?;
+        refusal_reason((self.owner)().as_deref(), request.response_channel).map_or(Ok(()), Err)?;
         let term_length = settings.control_term_buffer_length.0;
         let (mtu, is_sparse) = (
             settings.control_mtu_length.0,

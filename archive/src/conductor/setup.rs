@@ -143,7 +143,7 @@ pub struct ArchiveSetup {
     pub(super) recovered: Recovered,
     pub(super) mark: ArchiveMark,
     pub(super) access_control: AccessControl,
-    pub(super) owner: Option<String>,
+    pub(super) owner: super::owner::OwnerName,
     pub(super) names: RegionMapper,
     pub(super) recorder: Link<RecordingSession>,
     pub(super) replayer: Link<ReplaySession>,
@@ -254,7 +254,7 @@ impl ArchiveSetup {
                 recovered,
                 mark,
                 access_control: AccessControl::default(),
-                owner: None,
+                owner: Box::new(|| None),
                 names: RegionMapper::new(Arc::clone(names)),
                 recorder: Link::shared(),
                 replayer: Link::shared(),
@@ -363,10 +363,10 @@ impl ArchiveSetup {
 
     /// Gives the archive an owner's name, which tells it apart from other archives that use the
     /// same address. The archive then refuses a replication that [expects](super::expect_owner)
-    /// another owner.
+    /// another owner. It calls `owner` for each connect request, because the name may change.
     #[must_use]
-    pub fn owned_by(mut self, owner: String) -> Self {
-        self.owner = Some(owner);
+    pub fn owned_by(mut self, owner: impl Fn() -> Option<String> + Send + 'static) -> Self {
+        self.owner = Box::new(owner);
         self
     }
 
@@ -380,13 +380,14 @@ impl ArchiveSetup {
 
 fn recover(
     context: &Context,
-    last: LastRun,
+    mut last: LastRun,
     disk: &mut dyn Disk,
     names: &dyn RegionSource,
     now: Now,
 ) -> Result<(Catalog, Progress, Recovered), SetupError> {
     let (directory, capacity) = (&context.dir, context.catalog_capacity.0);
     let mut catalog = catalog::open(disk, directory, capacity, context.record_checksum)?;
+    last.check(disk, directory, &catalog)?;
     if context.write_mode == WriteMode::Direct {
         let alignment = disk.direct_alignment(&directory.join(catalog::layout::FILE_NAME));
         if i64::from(alignment) > crate::sums::PAGE {

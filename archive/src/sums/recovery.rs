@@ -35,6 +35,8 @@ pub(crate) fn tidy(disk: &mut dyn Disk, directory: &Path, catalog: &Catalog) -> 
         });
         match (files.file_length(id, base), recording) {
             _ if catalog.state(id).is_some() && !catalog.has_sums(id) => void.push(segment),
+            // The catalog may be an older one, and the segment may return with the current one.
+            (None, None) if id >= catalog.next_recording_id() => {}
             (None, None) => void.push(segment),
             (None, Some(_)) => unless_full(disk.create(&segment.path_in(directory), &[], 0))?,
             (Some(_), _) => {}

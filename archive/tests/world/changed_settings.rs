@@ -66,6 +66,24 @@ fn a_run_at_level_0_is_not_taken_for_the_synced_run_before_it() {
     assert!(world.recovered[0].is_uncertain);
 }
 
+/// Aeron stamps no recording, and leaves `archive-run.dat` alone. The power failure takes the mark file.
+#[test]
+fn another_programs_run_is_not_taken_for_a_synced_one_although_the_mark_file_is_lost() {
+    let mut world = World::at_sync_level(1).with_checksums(true);
+    let (host, dir) = (world.host, world.storage.dir.clone());
+    let run = world
+        .simulation
+        .read_file(host, &dir.join("archive-run.dat"));
+    world.set("file_sync_level", "0");
+    let mut world = world.with_checksums(false);
+    for (name, bytes) in [("archive-run.dat", run.unwrap()), ("9-0.sum", Vec::new())] {
+        (world.simulation.write_file(host, &dir.join(name), &bytes)).unwrap();
+    }
+    world.record_without_write_back();
+    world.lose_power();
+    assert!(world.recovered[0].is_uncertain);
+}
+
 #[test]
 fn an_archive_that_begins_to_sync_first_syncs_what_it_finds_in_the_page_cache() {
     for has_checksums in [true, false] {

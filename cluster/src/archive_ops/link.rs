@@ -212,6 +212,11 @@ impl ArchiveLink {
         self.orders.strays.pop()
     }
 
+    /// Takes the recording that an operation has created, once the archive has named it.
+    pub(super) fn claim_recording(&mut self, order: &Order) -> Option<i64> {
+        self.orders.claim(order)
+    }
+
     /// Drops the remaining signals, which are for recordings that nothing is waiting for.
     pub(crate) fn forget_signals(&mut self) {
         self.signals.clear();

@@ -7,7 +7,10 @@
 //! archive has confirmed that the operation is over. If it has created a recording by then, of which the
 //! requester has not learned, that recording is a *stray*, and is deleted.
 
-use std::sync::{Arc, Weak};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Weak},
+};
 
 use taranis_archive::client::{ArchiveError, Response, Session, Signal, unless_busy};
 
@@ -27,7 +30,7 @@ pub(crate) struct Order {
     /// The request's correlation id, once it has been sent. `Orders` uses a weak reference to it to
     /// detect that the handle was dropped.
     pub(crate) sent: Option<Arc<i64>>,
-    /// Whether this is a replication into a new recording.
+    /// Whether the operation creates a recording.
     pub(super) creates: bool,
 }
 
@@ -36,7 +39,12 @@ pub(crate) struct Order {
 pub(crate) struct Orders {
     entries: Vec<Entry>,
     pub(super) strays: Vec<i64>,
+    /// The last requests that have ended before a signal has named their recording. An archive responds to a
+    /// stop at once, but signals a new recording only when its catalog is written.
+    unnamed: VecDeque<i64>,
 }
+
+const UNNAMED_MAX: usize = 16;
 
 #[derive(Debug)]
 struct Entry {
@@ -132,14 +140,21 @@ impl Orders {
     fn forget_ended(&mut self) {
         let has_ended = |entry: &mut Entry| entry.stage == Stage::Over && entry.is_abandoned();
         for entry in self.entries.extract_if(.., has_ended) {
-            if let Created::Unclaimed(recording_id) = entry.created {
-                self.strays.push(recording_id);
+            match entry.created {
+                Created::None => {}
+                Created::Awaited => self.unnamed.push_front(entry.correlation_id),
+                Created::Unclaimed(recording_id) => self.strays.push(recording_id),
             }
         }
+        self.unnamed.truncate(UNNAMED_MAX);
     }
 
-    /// Notes the recording that a signal names, if its replication has created it.
+    /// Notes the recording that a signal names, if its operation has created it.
     pub(super) fn on_signal(&mut self, signal: &Signal) {
+        if signal.recording_id >= 0 && self.unnamed.contains(&signal.correlation_id) {
+            self.unnamed.retain(|it| *it != signal.correlation_id);
+            self.strays.push(signal.recording_id);
+        }
         if let Some(entry) = self
             .naming(signal)
             .filter(|it| it.created == Created::Awaited)
@@ -153,6 +168,19 @@ impl Orders {
         if let Some(entry) = self.naming(signal) {
             entry.created = Created::None;
         }
+    }
+
+    /// Returns the recording that an operation has created, once a signal has named it. The holder of the handle
+    /// answers for it from now on.
+    pub(super) fn claim(&mut self, order: &Order) -> Option<i64> {
+        let correlation_id = **order.sent.as_ref()?;
+        let mut entries = self.entries.iter_mut();
+        let entry = entries.find(|entry| entry.correlation_id == correlation_id)?;
+        let Created::Unclaimed(recording_id) = entry.created else {
+            return None;
+        };
+        entry.created = Created::None;
+        Some(recording_id)
     }
 
     fn naming(&mut self, signal: &Signal) -> Option<&mut Entry> {

@@ -48,6 +48,7 @@ impl LogRecording {
         source: SourceLocation,
     ) -> Result<bool, ArchiveOpError> {
         let recording_id = self.id;
+        self.order.creates = recording_id.is_none();
         let granted = archive.start(&mut self.order, |session| match recording_id {
             Some(id) => session.extend_recording(id, (channel, stream_id), source, true),
             None => session.start_recording(channel, stream_id, source, true),
@@ -80,6 +81,19 @@ impl LogRecording {
     /// Whether the recording was still active at the last call of `recorded`.
     pub(crate) const fn is_active(&self) -> bool {
         self.counter.is_some()
+    }
+
+    /// Looks for the position counter of the recording that [`Self::start`] has asked for, and returns the
+    /// recording id once it exists. An abandoned request may still have a recording of the same session.
+    pub(crate) fn attach_started(
+        &mut self,
+        archive: &mut ArchiveLink,
+        counters: &CountersReader,
+    ) -> Option<i64> {
+        let id = self.id.or_else(|| archive.claim_recording(&self.order))?;
+        self.counter = None;
+        self.attach_to(counters, id);
+        self.is_active().then_some(id)
     }
 
     /// Looks for the position counter of a session's recording, and returns the recording id once

@@ -56,8 +56,6 @@ pub(crate) struct SnapshotFetch {
     log: Option<(i64, i64)>,
     complete: Vec<CompletedCopy>,
     copy: Option<Box<Fetch>>,
-    /// Whether the store is writing its file, to show that it could list the next copy.
-    awaits_store: bool,
     has_grown: bool,
 }
 
@@ -108,7 +106,6 @@ impl Copies {
             log: None,
             complete: Vec::new(),
             copy: None,
-            awaits_store: false,
             has_grown: false,
         }
     }
@@ -166,15 +163,6 @@ impl SnapshotFetch {
         let Some(wanted @ (theirs, _)) = wanted.nth(self.complete.len()) else {
             return Ok(Some(self.fetched()));
         };
-        if self.copy.is_none() && copies.own(theirs).is_none() {
-            if !mem::replace(&mut self.awaits_store, true) {
-                store.rewrite();
-            }
-            if !store.may_copy(self.origin.member_id, theirs)? {
-                return Ok(None);
-            }
-            self.awaits_store = false;
-        }
         let copy = self.copy.get_or_insert_with(|| {
             let (archive_id, origin) = (archive.archive_id(), self.origin.clone());
             let mut copy = Box::new(Fetch::new(archive_id, origin, wanted, self.timeout_ns));

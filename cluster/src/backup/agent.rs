@@ -17,9 +17,7 @@ use super::{
     running::Backup,
     start::{Connected, Contexts, Starting},
 };
-use crate::storage::{
-    identity_files::IdentityFiles, mark::ClusterMark, recording_log::RecordingLog,
-};
+use crate::storage::{mark::ClusterMark, record::RecordWriter, recording_log::RecordingLog};
 
 /// The polling interval while the agent starts or closes.
 const SOON_NS: i64 = 1_000_000;
@@ -57,11 +55,11 @@ impl ClusterBackup {
         contexts: Contexts,
         disk: &dyn Disk,
         log: RecordingLog,
-        identity: IdentityFiles,
+        record: RecordWriter,
         mark: ClusterMark,
     ) -> Result<Self, BackupError> {
         let name = contexts.name();
-        let starting = Starting::open(aeron, contexts, disk, log, identity)?;
+        let starting = Starting::open(aeron, contexts, disk, log, record)?;
         Ok(Self {
             name,
             stage: Stage::Starting(Box::new(starting)),

@@ -33,7 +33,7 @@ pub enum BackupError {
     /// Code that backup nodes share with the consensus module failed.
     #[error(transparent)]
     Module(#[from] ModuleError),
-    /// A write to the recording log or an identity file failed.
+    /// A write to the recording log or the member record failed.
     #[error(transparent)]
     Write(#[from] WriteFailed),
     /// The recording log names a recording that the archive does not have.

@@ -9,7 +9,8 @@ use crate::{
     consensus::identity::{Claim, Identity},
     storage::{
         file_writer::{AsyncFile, WriteFailed},
-        identity_files::{BACKUP, IdentityFiles},
+        record::{BACKUP, RecordWriter},
+        stored_identity::StoredIdentity,
     },
 };
 
@@ -17,12 +18,13 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct BackupIdentity {
     identity: Option<Identity>,
-    /// They let the node reject other clusters after a restart too.
-    pub(super) files: IdentityFiles,
+    /// It lets the node reject other clusters after a restart too.
+    files: StoredIdentity,
 }
 
 impl BackupIdentity {
-    pub(super) fn stored_in(mut files: IdentityFiles) -> Self {
+    pub(super) fn stored_in(record: &RecordWriter) -> Self {
+        let mut files = StoredIdentity::new(record.record().ownership, None);
         files.store(files.claim(), BACKUP);
         Self {
             identity: files.claim().confirmed(),
@@ -51,13 +53,18 @@ impl BackupIdentity {
         })
     }
 
-    /// Advances the writes to the identity files, and stores the cluster's identity once it is
-    /// known.
+    pub(super) fn is_idle(&self) -> bool {
+        self.files.is_idle()
+    }
+
+    /// Carries the cluster's identity into the record once it is known.
     pub(super) fn work(
         &mut self,
+        record: &mut RecordWriter,
         operations: &mut FileOps,
         blocking_ops: &mut BlockingOps,
     ) -> Result<(), WriteFailed> {
+        record.carry(&mut self.files.part, |record, it| record.ownership = it);
         self.files.work(operations, blocking_ops)?;
         if let Some(identity) = self.identity
             && self.files.is_idle()

@@ -26,6 +26,7 @@ use super::{
     stored::StoredCopy,
     watch::{Doubt, Watch},
 };
+use crate::storage::record::RecordWriter;
 use crate::{
     archive_ops::{
         link::{ArchiveLink, Request},
@@ -69,6 +70,7 @@ pub(super) struct Backup {
     /// The position up to which the files restore the log, once a member has continued it.
     restorable: Option<i64>,
     identity: BackupIdentity,
+    record: RecordWriter,
     step: Step,
     live: Option<Live>,
     watch: Watch,
@@ -125,6 +127,7 @@ impl Backup {
             continuity: starting.continuity,
             restorable: None,
             identity: starting.identity,
+            record: starting.record,
             step: Step::Query,
             live: None,
             watch: Watch::default(),
@@ -191,7 +194,7 @@ impl Backup {
         self.write(cycle)?;
         let are_notes_stored =
             self.continuity.writer.is_idle() && self.sources.known.writer.is_idle();
-        Ok(self.stored.is_idle() && self.identity.files.is_idle() && are_notes_stored)
+        Ok(self.stored.is_idle() && self.identity.is_idle() && are_notes_stored)
     }
 
     fn write(&mut self, cycle: &mut Cycle<'_>) -> Result<(), BackupError> {
@@ -208,11 +211,13 @@ impl Backup {
                     self.continuity.writer.take(completion, files, blocking_ops)
                 && let Some(completion) = known.take(completion, files, blocking_ops)
             {
-                self.identity.files.take(completion, files, blocking_ops);
+                self.record.take(completion, files, blocking_ops);
             }
         }
         known.work(files, blocking_ops)?;
-        self.identity.work(files, blocking_ops)?;
+        self.identity.work(&mut self.record, files, blocking_ops)?;
+        self.stored.store().carry(&mut self.record);
+        self.record.work(files, blocking_ops)?;
         self.continuity.writer.work(files, blocking_ops)?;
         self.stored.work(files, blocking_ops)?;
         Ok(())

@@ -31,7 +31,7 @@ use crate::{
         channels::{destination, with_endpoint_if_none},
     },
     service::OutputSettings,
-    storage::{identity_files::IdentityFiles, recording_log::RecordingLog, space::DiskSpace},
+    storage::{record::RecordWriter, recording_log::RecordingLog, space::DiskSpace},
 };
 
 /// The backup node's settings, the cluster's settings and the archive login.
@@ -99,6 +99,7 @@ pub(super) struct Starting {
     pub(super) stored: StoredCopy,
     pub(super) continuity: Continuity,
     pub(super) identity: BackupIdentity,
+    pub(super) record: RecordWriter,
     pub(super) known: KnownMembers,
     /// The pending requests for the counters, the subscription and the archive session. `None`
     /// until the first duty cycle.
@@ -154,10 +155,10 @@ impl Starting {
         contexts: Contexts,
         disk: &dyn Disk,
         log: RecordingLog,
-        identity: IdentityFiles,
+        record: RecordWriter,
     ) -> Result<Self, BackupError> {
         let directory = &contexts.module.dir;
-        let store = Store::open(disk, directory, &log);
+        let store = Store::new(record.record().garbage.clone(), &log);
         let known = KnownMembers::open(disk, directory);
         if contexts.backup.endpoints().is_empty() {
             return Err(BackupError::NotSet {
@@ -166,7 +167,8 @@ impl Starting {
             });
         }
         Ok(Self {
-            identity: BackupIdentity::stored_in(identity),
+            identity: BackupIdentity::stored_in(&record),
+            record,
             stored: StoredCopy::new(Box::new(log), store, FormerCopies::open(disk, directory)),
             continuity: Continuity::open(disk, directory),
             known,

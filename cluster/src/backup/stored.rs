@@ -170,7 +170,6 @@ impl AsyncFile for StoredCopy {
         blocking_ops: &mut BlockingOps,
     ) -> Option<Completion> {
         let completion = self.log.take(completion, files, blocking_ops)?;
-        let completion = self.store.take(completion, files, blocking_ops)?;
         self.former.take(completion, files, blocking_ops)
     }
 
@@ -180,9 +179,7 @@ impl AsyncFile for StoredCopy {
         blocking_ops: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
         self.former.remove_expired(&self.store, blocking_ops);
-        let work = self.former.work(files, blocking_ops)?
-            + self.store.work(files, blocking_ops)?
-            + self.log.work(files, blocking_ops)?;
+        let work = self.former.work(files, blocking_ops)? + self.log.work(files, blocking_ops)?;
         while self.log.next_done().is_some() {}
         Ok(work)
     }

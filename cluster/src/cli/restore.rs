@@ -49,8 +49,8 @@ use crate::{
     replay::recorded::{Event, EventKind, RecordedLog, ReplayError, snapshot::time_unit_of},
     service::mark_name,
     storage::{
-        identity_files::{self, IdentityFiles},
         mark::without_history,
+        record::{self, BACKUP, Directories, Found, Record},
         recording_log::{
             copy,
             layout::{Entry, FILE_NAME, Kind, image},
@@ -127,7 +127,7 @@ impl<'a> Restore<'a> {
         let (cluster_dir, archive_dir) =
             (&settings.cluster.context.dir, &settings.archive.storage.dir);
         // This refuses directories of different clusters or members.
-        IdentityFiles::open(&OsDisk, cluster_dir, Some(archive_dir))
+        Found::read(&OsDisk, Directories::both(cluster_dir, archive_dir))
             .map_err(OperatorError::from)?;
         let log = RecordedLog::open(cluster_dir, archive_dir)?;
         let mut entries = entries_in(cluster_dir)?;
@@ -280,12 +280,13 @@ impl<'a> Restore<'a> {
             let written = write_file(&path, bytes).and_then(|()| sync(&path));
             written.map_err(of_file(&path))?;
         }
-        let identity = Identity::drawn(draw()?.get());
-        for dir in [&cluster_dir, &archive_dir] {
-            let (claim, owner) = (Claim::Confirmed(identity), Some(identity_files::BACKUP));
-            identity_files::write_in(&mut OsDisk, dir, claim, owner)
-                .map_err(OperatorError::from)?;
-        }
+        let (mut record, random) = (Record::default(), draw()?.get());
+        record.ownership.claim = Claim::Confirmed(Identity::drawn(random));
+        (record.ownership.owner, record.ownership.archive_generation) = (Some(BACKUP), Some(0));
+        // The copy of the archive may have the identity file of an earlier format, which this replaces.
+        Found::read(&OsDisk, Directories::both(&cluster_dir, &archive_dir))
+            .and_then(|found| found.write(&mut OsDisk, record, random))
+            .map_err(OperatorError::from)?;
         let restored = RecordedLog::open(&cluster_dir, &archive_dir)?;
         match restored.verify()? {
             end if end == self.cut.end => Ok(()),
@@ -401,7 +402,7 @@ fn is_history(path: &Path) -> bool {
         "cut-",
         SCRUB_FILE,
         LOCK_FILE_NAME,
-        identity_files::FILE_NAME,
+        record::FILE_NAME,
     ];
     !others.iter().any(|it| name.starts_with(it))
 }

@@ -102,6 +102,13 @@ impl Members {
         self.iter().map(|member| member.id).collect()
     }
 
+    /// Returns the ids in ascending order, with commas between them.
+    pub(crate) fn id_text(&self) -> String {
+        let mut ids = self.ids();
+        ids.sort_unstable();
+        Vec::from_iter(ids.iter().map(i32::to_string)).join(",")
+    }
+
     /// Returns the ingress endpoints in the format that clients use, `id=host:port,…` (08 §3.5).
     pub fn ingress_endpoints(&self) -> String {
         let entries: Vec<_> = self

@@ -129,7 +129,7 @@ pub(crate) struct Disk {
     pub(crate) has_recording: bool,
     /// The snapshots in ascending order, at most one per position.
     pub(crate) snapshots: Vec<Snapshot>,
-    /// The content of `roster.dat`.
+    /// The roster in the member record.
     pub(crate) roster: Option<Stored>,
 }
 

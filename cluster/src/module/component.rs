@@ -23,15 +23,15 @@ use super::{
     repair::RepairStart,
     services::{Services, history::Comparisons, replays::Replays, requests::ServiceRequests},
     sessions::Sessions,
-    snapshot::install::NoteFile,
+    snapshot::install::InstallNote,
     timers::cluster_clock::ClusterClock,
 };
 use crate::{
     archive_ops::{link::ArchiveLink, login::ArchiveLogin, recording::LogRecording, store::Store},
     consensus::{members::Member, quorum::Committed, roster::Membership},
     storage::{
-        checkpoints::CheckpointFile, identity_files::IdentityFiles,
-        known_backups::KnownBackupsFile, recording_log::RecordingLog, roster_file::RosterFile,
+        checkpoints::CheckpointFile, known_backups::KnownBackupsFile, recording_log::RecordingLog,
+        stored_identity::StoredIdentity, stored_roster::StoredRoster,
     },
 };
 
@@ -55,10 +55,10 @@ macro_rules! resources {
             pub(crate) type checkpoints = CheckpointFile;
             pub(crate) type backups_file = KnownBackupsFile;
             pub(crate) type store = Store;
-            pub(crate) type install_note = NoteFile;
-            pub(crate) type identity_files = IdentityFiles;
+            pub(crate) type install_note = InstallNote;
+            pub(crate) type stored_identity = StoredIdentity;
             /// `None` if the members are static.
-            pub(crate) type roster_file = Option<RosterFile>;
+            pub(crate) type stored_roster = Option<StoredRoster>;
         }
     };
 }
@@ -124,10 +124,10 @@ macro_rules! place {
     ($all:ident.install_note) => {
         $all.files.snapshot_install
     };
-    ($all:ident.identity_files) => {
+    ($all:ident.stored_identity) => {
         $all.files.identity
     };
-    ($all:ident.roster_file) => {
+    ($all:ident.stored_roster) => {
         $all.files.roster
     };
     ($all:ident.$field:ident) => {

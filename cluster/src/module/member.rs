@@ -268,6 +268,7 @@ impl RunningMember {
         if is_slow_tick {
             if all.election.is_closed() && !all.election.common().is_impaired() {
                 all.files.missing.clear();
+                all.files.passed_over.set(Vec::new());
             }
             self.statistics.set_members(all);
             self.statistics.set_backups(all);

@@ -81,6 +81,7 @@ pub(crate) use embedding::Embedding;
 pub use error::ModuleError;
 pub(crate) use startup::single_read::{NEEDS_CHECK, SingleRead};
 pub(crate) use startup::stages::ModuleSetup;
+pub(crate) use startup::{decision::Wanted, opening::Opening};
 
 pub use files::ModuleFiles;
 pub(crate) use leadership::{departure::Departure, transfer::toggle_of as transfer_toggle};

@@ -108,6 +108,11 @@ impl RunningMember {
             all.counters.on_election();
             self.pacing.hurry();
         }
+        if to == Code::LeaderLogReplication
+            && let Some(leading) = all.election.state().leading()
+        {
+            all.peers.on_won(leading.term);
+        }
         if reason == Reason::HandedOver {
             all.outbox.publish(Event::HandedOver);
         }

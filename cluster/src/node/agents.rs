@@ -11,7 +11,7 @@ use taranis_archive::{
 use taranis_runtime::{
     agent::Agent,
     halt::{Cause, Halt, request_with_cause},
-    io::{Disk, Durability},
+    io::Durability,
     mem::{Word64, dir_lock::Predecessors, mark_file::MarkRelay},
 };
 use taranis_transport::{
@@ -32,6 +32,7 @@ use super::{
     low_latency,
     settings::NodeSettings,
 };
+use crate::module::{Opening, Wanted};
 use crate::{
     archive_ops::login::{ArchiveLogin, Credentials},
     backup::{ClusterBackup, Contexts},
@@ -41,9 +42,11 @@ use crate::{
     },
     service::{ClusteredService, ServiceContainer, ServiceContext, mark_spec},
     storage::{
-        identity_files::{self, IdentityFiles},
+        evidence::{Evidence, IdentityRecord},
         mark::{ClusterMark, MarkSpec, NONE},
+        record::{self, BACKUP, Directories, Found},
         recording_log::{RecordingLog, layout},
+        stored_identity::SharedIdentity,
     },
 };
 
@@ -156,6 +159,7 @@ pub(crate) fn archive(
     environment: &mut Environment,
     (before, access_control): (Predecessors, AccessControl),
     send_hold: Option<SendHold>,
+    owner: SharedIdentity,
 ) -> Result<((Agents, MarkRelay), Option<RepairLink>), NodeError> {
     let section = &settings.archive;
     checks::at_start(Part::Archive, settings, environment)?;
@@ -177,9 +181,11 @@ pub(crate) fn archive(
         },
         (error, _) => error.into(),
     })?;
-    if let Some(identity) = identity_files::of_member_in(&*environment.disk, &section.storage.dir) {
-        setup = setup.owned_by(identity.as_archive_owner());
-    }
+    // The member reports a damaged record. A backup's may be about to get another identity.
+    let found = record::read_in(&*environment.disk, &section.storage.dir).unwrap_or_default();
+    let is_members = found.ownership.owner.is_some_and(|id| id != BACKUP);
+    owner.set(found.ownership.claim.confirmed().filter(|_| is_members));
+    setup = setup.owned_by(move || Some(owner.get()?.as_archive_owner()));
     let (tuning, scrub) = (&settings.tuning, settings.integrity.scrub());
     // The simulator cannot map a durable file.
     let may_map =
@@ -270,7 +276,7 @@ pub(crate) fn module(
 pub(super) fn backup(
     start: ComponentStart<'_>,
     (aeron, conductor): Connected,
-    identity: IdentityFiles,
+    archive_directory: Option<&Path>,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let (settings, environment) = (start.settings, start.environment);
     checks::at_start(Part::Backup, settings, environment)?;
@@ -281,12 +287,16 @@ pub(super) fn backup(
         member_id: NONE,
         ..context.mark(&settings.aeron_dir(), archive.control_stream_id)
     };
+    let directories = Directories::new(&context.dir, archive_directory);
+    let found = Found::read(&*environment.disk, directories).map_err(ModuleError::from)?;
     let owners = (environment.me, start.before);
     let page_size = aeron.file_page_size();
     // Create the mark file first. That fails if the directory belongs to a member, whose other
     // files must not be touched.
     let mut mark = ClusterMark::create(&spec, page_size, &*environment.names, owners)?;
     let relay = mark.relay();
+    let (kept, random) = (found.record.clone(), draw(environment));
+    let record = (found.write(&mut *environment.disk, kept, random)).map_err(ModuleError::from)?;
     let log = RecordingLog::open(&mut *environment.disk, &context.dir, Durability::OnDisk);
     let log = log.map_err(|cause| ModuleError::File {
         path: context.dir.join(layout::FILE_NAME),
@@ -302,7 +312,7 @@ pub(super) fn backup(
         output: settings.output.for_archive(&settings.archive.storage.dir),
         credentials: start.credentials.to_members.clone(),
     };
-    let backup = ClusterBackup::new(aeron, contexts, &*environment.disk, log, identity, mark)?;
+    let backup = ClusterBackup::new(aeron, contexts, &*environment.disk, log, record, mark)?;
     let agents: Agents = vec![
         ("consensus-client", Box::new(conductor)),
         (MODULE_ROLE, Box::new(backup)),
@@ -373,26 +383,43 @@ pub(super) fn module_files(
     if let Some(fault) = membership.contradictions(context).first() {
         return Err(ModuleError::Contradiction(format!("membership.{fault}")).into());
     }
-    // The kernel's entropy keeps the incarnations of two processes with one seed apart.
-    let mut random = |disk: &dyn Disk| {
-        let key = system_key(disk).unwrap_or_default();
-        environment.rng.u64(..) ^ u64::from_le_bytes(key.first_chunk().copied().unwrap_or_default())
-    };
+    let members = context.check()?;
+    let place = super::founding::record_place(settings);
     let disk = &mut *environment.disk;
-    super::founding::found_if_new(settings, disk, archive_directory, &mut random)?;
-    let mut files = ModuleFiles::open_for(
-        disk,
-        (&context.dir, archive_directory),
-        settings.archive.storage.file_sync_level,
-        (membership, random),
-    )?;
-    if let Some(members) = &context.members {
-        files.check_members(disk, &context.dir, members)?;
-    }
-    if let Some(place) = super::founding::record_place(settings) {
-        files.identity.record_in(disk, place);
+    let can_record = (place.clone()).is_some_and(|it| IdentityRecord::read(disk, it).prepare(disk));
+    // A simulated machine has no state directory, and needs no place.
+    let is_real = environment.network != Network::Simulated;
+    let pointer = is_real
+        .then(|| super::founding::data_pointer(settings))
+        .flatten();
+    let evidence = super::founding::evidence(settings, pointer.as_ref(), can_record || !is_real);
+    let is_hidden = matches!(evidence, Some(Evidence::File(_)));
+    let opening = Opening {
+        directories: Directories::new(&context.dir, archive_directory),
+        place,
+        evidence,
+        wanted: Wanted {
+            membership,
+            members: &members,
+            member_id: context.member_id,
+            syncs_votes: settings.archive.storage.file_sync_level > 0,
+        },
+    };
+    let random = draw(environment);
+    let files = opening.open(&mut *environment.disk, random)?;
+    // The pointer stays with hidden data until the member has a cluster here. The identity record does without it.
+    if let Some(pointer) =
+        pointer.filter(|_| !is_hidden || files.identity.claim().confirmed().is_some())
+    {
+        let _ = pointer.write();
     }
     Ok(files)
+}
+
+/// Draws a number. The kernel's entropy keeps those of two processes with one seed apart.
+fn draw(environment: &mut Environment) -> u64 {
+    let key = system_key(&*environment.disk).unwrap_or_default();
+    environment.rng.u64(..) ^ u64::from_le_bytes(key.first_chunk().copied().unwrap_or_default())
 }
 
 /// Returns the driver's termination validator. If it allows a client's request, it records the

@@ -37,16 +37,19 @@ use super::{
     environment::{Environment, Network},
     error::NodeError,
     metrics::Component,
-    run::{data_watch::DataWatch, directory_watch::DirectoryWatch},
+    run::{
+        data_watch::{DataWatch, LossNote},
+        directory_watch::DirectoryWatch,
+    },
     security::Security,
     settings::{NodeSettings, ProcessRole, cluster::ModuleChoice},
     wakers::EarlyWakers,
 };
 use crate::{
     archive_ops::login::Credentials,
-    module::{Departure, ModuleError, SingleRead},
+    module::{Departure, SingleRead},
     service::{ClusteredService, ServiceContext},
-    storage::{identity_files::IdentityFiles, node_state::CleanStop},
+    storage::{node_state::CleanStop, stored_identity::SharedIdentity},
 };
 
 /// The value of `HaltReason::by` when the embedding application requested the shutdown.
@@ -76,6 +79,8 @@ pub struct NodeBuilder {
     send_hold: Option<SendHold>,
     /// The archive's directory, if this process runs an archive.
     archive_directory: Option<PathBuf>,
+    /// The cluster to which that archive belongs.
+    archive_owner: SharedIdentity,
     /// The link to that archive, until a consensus module takes it.
     repair: Option<RepairLink>,
     /// The components that `/readyz` waits for.
@@ -93,6 +98,7 @@ pub struct NodeBuilder {
     pub(super) data_watch: Option<DataWatch>,
     pub(super) claims: DriverClaims,
     pub(super) clean_stop: Option<CleanStop>,
+    pub(super) loss_note: Option<LossNote>,
     pub(super) make_scheduler: Option<super::run::SchedulerFactory>,
     /// How long the kernel busy-polls the driver's sockets.
     pub(super) busy_poll: std::time::Duration,
@@ -166,6 +172,7 @@ impl NodeBuilder {
             wakers: None,
             send_hold: None,
             archive_directory: None,
+            archive_owner: SharedIdentity::default(),
             repair: None,
             components: Vec::new(),
             driver_heartbeat: None,
@@ -175,6 +182,7 @@ impl NodeBuilder {
             data_watch,
             claims: DriverClaims::default(),
             clean_stop: None,
+            loss_note: None,
             make_scheduler: None,
             busy_poll: std::time::Duration::ZERO,
             is_low_latency: false,
@@ -252,8 +260,9 @@ impl NodeBuilder {
         let given = mem::take(&mut self.security.archive);
         let users = settings.archive.access.users.as_deref();
         let its = (before, self.with_users(given, "archive", users)?);
-        let hold = self.send_hold.take();
-        let (made, repair) = agents::archive(&settings.filled(), &mut self.environment, its, hold)?;
+        let (hold, owner) = (self.send_hold.take(), self.archive_owner.clone());
+        let (made, repair) =
+            agents::archive(&settings.filled(), &mut self.environment, its, hold, owner)?;
         self.repair = repair;
         if let Some(watch) = &mut self.data_watch {
             watch.add(&settings.archive.storage.dir);
@@ -431,7 +440,8 @@ impl NodeBuilder {
         let access_control = self.with_users(given, "cluster", users)?;
         let archive_directory = self.archive_directory.as_deref();
         self.clean_stop = CleanStop::of(&settings.cluster.context.dir, archive_directory);
-        let files = agents::module_files(settings, &mut self.environment, archive_directory)?;
+        let mut files = agents::module_files(settings, &mut self.environment, archive_directory)?;
+        files.identity.share_with(self.archive_owner.clone());
         let links = agents::ModuleLinks {
             departure: self.departure.clone(),
             embedding: self
@@ -445,7 +455,7 @@ impl NodeBuilder {
         self.add_marked(made);
         self.agents.extend(admin);
         if let Some(watch) = &mut self.data_watch {
-            watch.add_member(&settings.cluster.context.dir);
+            self.loss_note = Some(watch.add_member(&settings.cluster.context.dir));
         }
         Ok(())
     }
@@ -468,13 +478,9 @@ impl NodeBuilder {
         self.components.push(Component::backup(settings));
         let name = format!("cluster-backup-{}", settings.cluster.context.cluster_id);
         let connected = self.connect(settings, &name)?;
-        let identity = IdentityFiles::open(
-            &*self.environment.disk,
-            &settings.cluster.context.dir,
-            self.archive_directory.as_deref(),
-        )
-        .map_err(ModuleError::from)?;
-        let made = agents::backup(self.component_start(settings, before), connected, identity)?;
+        let archive_directory = self.archive_directory.clone();
+        let start = self.component_start(settings, before);
+        let made = agents::backup(start, connected, archive_directory.as_deref())?;
         if let Some(watch) = &mut self.data_watch {
             watch.add(&settings.cluster.context.dir);
         }

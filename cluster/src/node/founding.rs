@@ -9,24 +9,25 @@
 //! A proposal is a roster on disk. The running node puts it into force only if neither its record nor another
 //! node shows a cluster, which `consensus::roster::founding` waits for.
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use taranis_archive::catalog;
-use taranis_runtime::io::{Disk, OsDisk, permissions::write_file};
+use taranis_runtime::{
+    config::system_environment,
+    io::{Disk, OsDisk, permissions::write_file},
+};
 
-use super::{checks::listeners::own_member, error::NodeError, settings::NodeSettings};
+use super::{checks::listeners::own_member, settings::NodeSettings};
 use crate::{
     consensus::{
-        identity::Identity,
+        identity::{Claim, Identity},
         members::Members,
-        roster::{Incarnation, Roster, Standing, Stored},
     },
-    module::ModuleError,
     storage::{
-        identity_files, identity_record::RecordPlace, node_state, recording_log, roster_file,
+        evidence::{DataPointer, Evidence, RecordPlace},
+        node_state,
+        record::{Directories, Found},
+        recording_log,
     },
 };
 
@@ -39,60 +40,62 @@ pub(crate) fn record_place(settings: &NodeSettings) -> Option<RecordPlace> {
     Some(RecordPlace::new(dir, own, &settings.cluster.context.dir))
 }
 
+/// Returns the pointer to a member's data, if its user has a state directory that the node can create.
+pub(super) fn data_pointer(settings: &NodeSettings) -> Option<DataPointer> {
+    let of_home = || Some(std::env::home_dir()?.join(".local/state"));
+    let state_dir = system_environment("XDG_STATE_HOME").map(PathBuf::from);
+    let state_dir = (state_dir.filter(|it| it.is_absolute()))
+        .or_else(of_home)?
+        .join("taranis");
+    OsDisk.create_directory(&state_dir).ok()?;
+    let context = &settings.cluster.context;
+    let mut fingerprint = crc32fast::Hasher::new();
+    fingerprint.update(context.members.as_ref()?.to_string().as_bytes());
+    match settings.first_file {
+        Some(file) => fingerprint.update(&file.fingerprint.to_le_bytes()),
+        None => fingerprint.update(context.dir.as_os_str().as_encoded_bytes()),
+    }
+    let fingerprint = fingerprint.finalize();
+    Some(DataPointer::new(
+        &state_dir,
+        context.member_id,
+        fingerprint,
+        &context.dir,
+    ))
+}
+
+/// Returns what shows that a member without an identity record may have had data. It `can_record` if it has a
+/// writable place for that record.
+pub(super) fn evidence(
+    settings: &NodeSettings,
+    pointer: Option<&DataPointer>,
+    can_record: bool,
+) -> Option<Evidence> {
+    let is_relative = settings.cluster.context.dir.is_relative();
+    if let Some(path) = pointer.and_then(DataPointer::find) {
+        Some(Evidence::File(path.to_owned()))
+    } else if is_relative && settings.first_file.is_some_and(|it| it.predates_records) {
+        let cause =
+            "its settings are from release 0.1, and cluster.dir depends on the working directory";
+        Some(Evidence::Unavailable(cause))
+    } else {
+        let cause = "it has no writable membership.identity_dir";
+        (!can_record && pointer.is_none()).then_some(Evidence::Unavailable(cause))
+    }
+}
+
 /// Returns the record which shows that a member has had a cluster.
 fn find_record(settings: &NodeSettings, disk: &dyn Disk) -> Option<PathBuf> {
     Some(record_place(settings)?.find(disk)?.0)
 }
 
 /// Returns whether a node's directories have a file of any cluster.
-fn has_traces(disk: &dyn Disk, cluster_dir: &Path, archive_dir: Option<&Path>) -> bool {
-    let names = [
-        roster_file::FILE_NAME,
-        recording_log::layout::FILE_NAME,
-        node_state::FILE_NAME,
-        identity_files::FILE_NAME,
-    ];
-    let of_archive = archive_dir.map(|it| it.join(identity_files::FILE_NAME));
-    let mut traces = (names.iter().map(|it| cluster_dir.join(it))).chain(of_archive);
-    !traces.all(|path| is_missing(disk, &path))
-}
-
-/// Writes the first roster, if this member is the founder and has no files of any cluster.
-///
-/// That is also the case after it has lost its disk. It then rejoins, because that roster is only a
-/// proposal.
-pub(super) fn found_if_new(
-    settings: &NodeSettings,
-    disk: &mut dyn Disk,
-    archive_directory: Option<&Path>,
-    random: impl FnOnce(&dyn Disk) -> u64,
-) -> Result<(), NodeError> {
-    let (context, membership) = (&settings.cluster.context, &settings.membership);
-    let (Some(members), Some(own)) = (&context.members, own_member(settings)) else {
-        return Ok(());
-    };
-    let is_founder = membership.founder == Some(own.id) && membership.identity.is_none();
-    if !is_founder || has_traces(disk, &context.dir, archive_directory) {
-        return Ok(());
-    }
-    let incarnation = Incarnation::drawn(random(disk));
-    let roster = Roster::founded(own.clone(), incarnation, members.others(own.id));
-    let stored = Stored {
-        incarnation,
-        standing: Standing::Known(roster),
-    };
-    (stored.write(disk, &context.dir)).map_err(ModuleError::from)?;
-    let (dir, id) = (context.dir.display(), own.id);
-    match find_record(settings, disk) {
-        Some(record) => tracing::warn!(
-            "{dir} is empty, but {} shows that member {id} has a cluster, so it joins that one",
-            record.display()
-        ),
-        None => tracing::warn!(
-            "{dir} is empty, so member {id} founds a new cluster unless it finds that it has one"
-        ),
-    }
-    Ok(())
+fn has_traces(cluster_dir: &Path, archive_dir: &Path) -> bool {
+    let names = [recording_log::layout::FILE_NAME, node_state::FILE_NAME];
+    let found = Found::read(&OsDisk, Directories::both(cluster_dir, archive_dir));
+    found.map_or(true, |it| it.exists())
+        || archive_dir.join(catalog::layout::FILE_NAME).exists()
+        || names.iter().any(|it| cluster_dir.join(it).exists())
 }
 
 /// Returns why `taranis cluster init --if-needed` does nothing on this node.
@@ -102,8 +105,7 @@ pub fn why_init_is_not_needed(settings: &NodeSettings) -> Option<String> {
     if context.member_id != first {
         return Some("it is not the first in cluster.members".to_owned());
     }
-    let has_archive = archive_dir.join(catalog::layout::FILE_NAME).exists();
-    if has_archive || has_traces(&OsDisk, &context.dir, Some(archive_dir)) {
+    if has_traces(&context.dir, archive_dir) {
         return Some("its directories are in use already".to_owned());
     }
     Some(format!(
@@ -127,7 +129,7 @@ pub(crate) fn allow_successor(
     // The other members show whether the former cluster is gone. A lone node cannot tell, and a file with
     // another name may be another cluster's. The file is written in place, because it must keep its owner,
     // and a torn one still prevents a founding.
-    let proposal = identity_files::record_proposing(&place, identity);
+    let proposal = place.content(Claim::Proposed(identity));
     if members.len() == 1 || record != place.path || write_file(&record, proposal).is_err() {
         return format!(
             "member {id} has been a member of a cluster, and waits for that one. To found a \
@@ -141,34 +143,11 @@ pub(crate) fn allow_successor(
     )
 }
 
-fn is_missing(disk: &dyn Disk, path: &Path) -> bool {
-    let read = disk.read_at(path, 0, &mut []);
-    read.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
-}
-
 #[cfg(test)]
 mod tests {
     use taranis_runtime::io::MemoryDisk;
 
     use super::*;
-
-    /// Returns whether a member with these further settings and files writes a roster.
-    fn founds(more: &[(&str, &str)], files: &[&str]) -> bool {
-        let members = "0,a:1,a:2,a:3,a:0,a:5|1,b:1,b:2,b:3,b:0,b:5";
-        let mut settings = NodeSettings::default().with_data_dir("/").with_roster();
-        for (name, value) in [("cluster.members", members)].iter().chain(more) {
-            settings.set(name, value).unwrap();
-        }
-        let (mut disk, dir) = (MemoryDisk::default(), &settings.cluster.context.dir);
-        let archive = Path::new("/archive");
-        disk.create_directory(dir).unwrap();
-        disk.create_directory(archive).unwrap();
-        for file in files {
-            disk.create(Path::new(file), b"old", 3).unwrap();
-        }
-        found_if_new(&settings, &mut disk, Some(archive), |_| 7).unwrap();
-        Stored::read(&disk, dir).is_ok_and(|it| it.is_some())
-    }
 
     #[test]
     fn members_and_clusters_that_share_a_directory_have_a_record_each() {
@@ -224,7 +203,7 @@ mod tests {
             MemoryDisk::default(),
             record_place(&settings("a", "/a")).unwrap(),
         );
-        let file = identity_files::record_proposing(&place, Identity::drawn(1));
+        let file = place.content(Claim::Proposed(Identity::drawn(1)));
         disk.create_directory(Path::new("/etc")).unwrap();
         disk.create(&place.path, file.as_bytes(), 0).unwrap();
         for (host, data_dir, is_found) in
@@ -241,26 +220,5 @@ mod tests {
         let settings = NodeSettings::default().with_members(members);
         let place = record_place(&settings.with_data_dir("/data")).unwrap();
         assert_eq!(place.path, Path::new("/data/member-0-a-2.identity"));
-    }
-
-    #[test]
-    fn only_the_founder_founds_and_only_without_a_trace_of_a_cluster() {
-        let founder = ("membership.founder", "0");
-        assert!(founds(&[founder], &[]));
-        assert!(!founds(&[], &[]));
-        assert!(!founds(&[founder, ("cluster.member_id", "1")], &[]));
-        assert!(!founds(
-            &[founder, ("membership.identity", "00000000000000ff")],
-            &[]
-        ));
-        for file in [
-            "/cluster/roster.dat",
-            "/cluster/recording.log",
-            "/cluster/node-state.dat",
-            "/cluster/cluster-identity.txt",
-            "/archive/cluster-identity.txt",
-        ] {
-            assert!(!founds(&[founder], &[file]), "{file}");
-        }
     }
 }

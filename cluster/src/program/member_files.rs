@@ -7,7 +7,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::node::{Member, Members, NodeError, settings::config_dir::CONFIG_DIR};
+use crate::node::{
+    Member, Members, NodeError,
+    settings::config_dir::{CONFIG_DIR, id_line},
+};
 use taranis_runtime::io::{
     OsSecrets, SecretSource as _,
     permissions::{create_directories, create_new, explain},
@@ -171,7 +174,7 @@ pub(crate) fn heading(id: i32) -> String {
     format!(
         "# Member {id} of a Taranis cluster. `taranis node --print-config` explains every setting.\n\
          # {CONFIG_DIR} is the directory of this file.\n"
-    )
+    ) + &id_line()
 }
 
 /// Returns the content of a member's settings file.

@@ -9,6 +9,7 @@ use crate::node::{
 };
 use clap::Args;
 use taranis_runtime::config::{Settings, system_environment, system_variables};
+use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, read_at_most};
 
 use super::CLI;
 
@@ -59,6 +60,12 @@ impl SettingsFlags {
             return Ok(None);
         }
         let mut settings = NodeSettings::load(&files, lookup, &flags).map_err(placed)?;
+        // A pipe has been read already, and has no directory.
+        if let Some(path) = self.properties.first().filter(|it| it.is_file())
+            && let Ok(bytes) = read_at_most(path, SMALL_FILE_MAX)
+        {
+            settings.note_file(path, &String::from_utf8_lossy(&bytes));
+        }
         if purpose == ProcessRole::Backup {
             settings.fill_for_backup();
         }

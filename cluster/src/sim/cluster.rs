@@ -13,8 +13,8 @@ use taranis_runtime::{
 use super::{
     configs::{AERON_DIR, DATA_DIR, machine_of},
     observer::Observer,
-    roster::roster_file,
 };
+use crate::storage::record::{self, Directories, Record};
 use crate::{admin::local::driver_counters, consensus::roster::Stored, node::simulated::Machine};
 
 /// Simulated machines, and an observer of the members that run on them.
@@ -72,9 +72,15 @@ impl SimCluster {
         self.simulation.read_file(self.host(at), path)
     }
 
-    /// Returns the content of a machine's `roster.dat`.
+    /// Returns the member record in a machine's cluster directory.
+    pub(crate) fn record_on(&self, at: usize) -> Option<Record> {
+        let path = Path::new(DATA_DIR).join("cluster").join(record::FILE_NAME);
+        Record::in_file(&self.read_file(at, &path).ok()?)
+    }
+
+    /// Returns the incarnation and the roster in a machine's record.
     pub(crate) fn stored_on(&self, at: usize) -> Option<Stored> {
-        Stored::decode(&self.read_file(at, &roster_file()).ok()?).ok()
+        self.record_on(at)?.roster
     }
 
     /// Empties a stopped member's directories.
@@ -89,4 +95,16 @@ impl SimCluster {
     pub(crate) fn run_for(&mut self, ns: u64) {
         self.simulation.run_for(ns);
     }
+}
+
+/// Changes the record of a stopped machine, as an offline command does.
+pub(super) fn edit_record(
+    simulation: &mut Simulation,
+    host: HostId,
+    change: impl FnOnce(&mut Record),
+) {
+    let [cluster, archive] = ["cluster", "archive"].map(|it| Path::new(DATA_DIR).join(it));
+    let mut disk = simulation.place("operator", host).disk();
+    let edited = record::edit(&mut *disk, Directories::both(&cluster, &archive), change);
+    edited.expect("the record of a stopped machine can be written");
 }

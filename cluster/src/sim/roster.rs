@@ -1,10 +1,7 @@
 //! An operator that changes the members of a simulated cluster, through the control stream of each
 //! member's consensus module, as `taranis cluster` does.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::mpsc::{Receiver, Sender, channel},
-};
+use std::sync::mpsc::{Receiver, Sender, channel};
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
@@ -14,7 +11,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::{Adding, Aeron, ImageHandlers, Publication, Subscription};
 
-use super::configs::DATA_DIR;
+use super::cluster::edit_record;
 use crate::{
     admin::local::{MemberChanges, PendingChange},
     consensus::{
@@ -22,7 +19,6 @@ use crate::{
         roster::{Change, Incarnation, Roster, Standing, Stored},
     },
     node::{Members, NodeBuilder, NodeError, NodeSettings},
-    storage::roster_file::FILE_NAME,
 };
 
 /// The interval at which a request is repeated.
@@ -30,10 +26,6 @@ const REPEAT_NS: u64 = 15_000_000;
 
 /// The correlation id, the verdict and the text of an answer.
 type Answered = (i64, ChangeVerdict, String);
-
-pub(super) fn roster_file() -> PathBuf {
-    Path::new(DATA_DIR).join("cluster").join(FILE_NAME)
-}
 
 /// Makes the first of `members` the founder of a cluster, as `taranis cluster init` does.
 pub(super) fn found(simulation: &mut Simulation, host: HostId, members: &Members, random: u64) {
@@ -44,10 +36,7 @@ pub(super) fn found(simulation: &mut Simulation, host: HostId, members: &Members
         incarnation,
         standing,
     };
-    let directory = Path::new(DATA_DIR).join("cluster");
-    (simulation.create_directory(host, &directory))
-        .and_then(|()| simulation.write_file(host, &roster_file(), &stored.encode()))
-        .expect("a new machine's disk works");
+    edit_record(simulation, host, |record| record.roster = Some(stored));
 }
 
 /// The operator's end of all members' control streams.

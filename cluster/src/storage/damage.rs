@@ -11,8 +11,6 @@ use super::whole_file;
 
 const EIO: i32 = 5;
 const LINE_LENGTH: usize = "crc32=00000000\n".len();
-/// Up to this length, a CRC-32 tells one flipped bit from two.
-const CORRECTABLE_MAX: usize = 8 << 10;
 
 /// Returns whether the disk cannot return the data. Other errors, such as a missing permission, say
 /// nothing about the file.
@@ -56,18 +54,6 @@ pub(crate) fn before_line(file: &[u8]) -> Option<&[u8]> {
     (line == line_of(text).as_bytes()).then_some(text)
 }
 
-/// Returns the original of a file with a checksum line, if exactly one bit has flipped.
-pub(super) fn corrected(file: &[u8]) -> Option<Vec<u8>> {
-    if file.len() > CORRECTABLE_MAX {
-        return None;
-    }
-    (0..file.len() * 8).find_map(|bit| {
-        let mut file = file.to_vec();
-        file[bit / 8] ^= 1 << (bit % 8);
-        before_line(&file).is_some().then_some(file)
-    })
-}
-
 /// Encodes words and appends their checksum. Older releases ignore it as an incomplete record.
 pub(crate) fn encode_words(words: &[i64]) -> Vec<u8> {
     let mut file: Vec<u8> = words.iter().flat_map(|it| it.to_le_bytes()).collect();
@@ -79,22 +65,6 @@ pub(crate) fn encode_words(words: &[i64]) -> Vec<u8> {
 pub(crate) fn decode_words(file: &[u8]) -> Vec<i64> {
     let words = file.as_chunks().0.iter().copied();
     words.map(i64::from_le_bytes).collect()
-}
-
-/// Reads a file of words whose loss is harmless, and returns no bytes if it is damaged. A file of
-/// only whole words was written by an older release.
-pub(crate) fn read_words(disk: &dyn Disk, path: &Path) -> Vec<u8> {
-    let is_intact = |file: &Vec<u8>| {
-        let (words, checksum) = file.as_chunks::<8>();
-        checksum.is_empty() || checksum == crc32fast::hash(words.as_flattened()).to_le_bytes()
-    };
-    let consequence = "it is ignored, so unused recordings may remain";
-    match whole_file::read(disk, path).map(Option::unwrap_or_default) {
-        Ok(file) if is_intact(&file) => return file,
-        Ok(_) => report(path, consequence),
-        Err(error) => report_unread(path, &error, consequence),
-    }
-    Vec::new()
 }
 
 /// Returns an unused path under which a file can be kept.

@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    ops::Range,
     path::{Path, PathBuf},
 };
 
@@ -10,18 +11,7 @@ use taranis_runtime::{
     testing::{FreshDir, kept},
 };
 
-use super::{
-    damage,
-    identity_files::{self, IdentityFiles},
-    node_state::{self, CleanStop, LastStop},
-    recording_log::RecordingLog,
-    roster_file,
-};
-use crate::consensus::{
-    identity::{Claim, Identity},
-    roster::{Incarnation, Standing, Stored},
-};
-use crate::storage::file_writer::AsyncFile as _;
+use super::{node_state, record, recording_log::RecordingLog};
 
 pub(crate) fn directory() -> &'static Path {
     Path::new("/cluster")
@@ -69,8 +59,8 @@ pub(crate) fn damaged(file: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 }
 
 /// A disk that fails to read one sector, or on which the process dies after some changes.
-pub(super) struct FailingDisk {
-    pub(super) disk: MemoryDisk,
+pub(crate) struct FailingDisk {
+    pub(crate) disk: MemoryDisk,
     unreadable: Option<(PathBuf, u64)>,
     errno: i32,
     changes_left: usize,
@@ -84,7 +74,7 @@ impl FailingDisk {
         }
     }
 
-    pub(super) const fn dying(disk: MemoryDisk, changes_left: usize) -> Self {
+    pub(crate) const fn dying(disk: MemoryDisk, changes_left: usize) -> Self {
         Self {
             disk,
             unreadable: None,
@@ -98,9 +88,9 @@ impl FailingDisk {
         Self { errno, ..self }
     }
 
-    fn readable(&self, path: &Path, end: u64) -> io::Result<&MemoryDisk> {
+    fn readable(&self, path: &Path, range: Range<u64>) -> io::Result<&MemoryDisk> {
         match &self.unreadable {
-            Some((bad, at)) if bad == path && *at < end => {
+            Some((bad, at)) if bad == path && range.contains(at) => {
                 Err(io::Error::from_raw_os_error(self.errno))
             }
             _ => Ok(&self.disk),
@@ -118,11 +108,11 @@ impl FailingDisk {
 
 impl Disk for FailingDisk {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        self.readable(path, u64::MAX)?.read(path)
+        self.readable(path, 0..u64::MAX)?.read(path)
     }
 
     fn read_at(&self, path: &Path, at: u64, into: &mut [u8]) -> io::Result<usize> {
-        self.readable(path, at + into.len() as u64)?
+        self.readable(path, at..at + into.len() as u64)?
             .read_at(path, at, into)
     }
 
@@ -139,7 +129,7 @@ impl Disk for FailingDisk {
     }
 
     fn write_at(&mut self, path: &Path, at: u64, bytes: &[u8]) -> io::Result<()> {
-        self.readable(path, at + bytes.len() as u64)?;
+        self.readable(path, at..at + bytes.len() as u64)?;
         self.change()?.write_at(path, at, bytes)
     }
 
@@ -167,67 +157,6 @@ impl Disk for FailingDisk {
 }
 
 #[test]
-fn a_damaged_roster_is_corrected_or_lost_and_always_kept() {
-    let stored = Stored {
-        incarnation: Incarnation::drawn(7),
-        standing: Standing::Static,
-    };
-    let file = stored.encode();
-    let read = |file: Vec<u8>| {
-        let mut disk = disk_with(roster_file::FILE_NAME, &file);
-        roster_file::repair(&mut disk, directory()).unwrap();
-        assert_eq!(get(&disk, "roster.dat.kept-1"), file);
-        Stored::read(&disk, directory()).unwrap()
-    };
-    assert!(flipped(&file, &[1, 0x80]).all(|it| read(it).as_ref() == Some(&stored)));
-    assert!(
-        flipped(&file, &[3])
-            .chain(destroyed(&file))
-            .all(|it| read(it).is_none())
-    );
-}
-
-#[test]
-fn a_damaged_identity_is_written_again_or_refused_by_name() {
-    let (name, archive) = (identity_files::FILE_NAME, Path::new("/archive"));
-    let (mut disk, claim) = (MemoryDisk::default(), Claim::Confirmed(Identity::drawn(7)));
-    identity_files::write_in(&mut disk, archive, claim, Some(12)).unwrap();
-    let file = disk.read(&archive.join(name)).unwrap();
-    for file in damaged(&file) {
-        put(&mut disk, name, &file);
-        let mut files = IdentityFiles::open(&disk, directory(), Some(archive)).unwrap();
-        assert_eq!(files.claim(), claim);
-        files.store(claim, 12);
-        assert!(!files.is_idle());
-        match IdentityFiles::open(&disk, directory(), None) {
-            Ok(alone) => assert_eq!(alone.claim(), claim),
-            Err(error) => assert!(format!("{error:?}").contains(name)),
-        }
-    }
-    let disk = FailingDisk::unreadable(disk, name, 0);
-    let files = IdentityFiles::open(&disk, directory(), Some(archive));
-    assert_eq!(files.unwrap().claim(), claim);
-}
-
-#[test]
-fn a_list_of_recordings_never_yields_a_damaged_word() {
-    let read = |file: &[u8]| damage::read_words(&disk_with("a", file), &directory().join("a"));
-    let file = damage::encode_words(&[1, 2, 3, 4, 5, 6]);
-    assert_eq!(read(&file), file);
-    assert_eq!(read(&file[..48]), file[..48], "as older releases write it");
-    assert!(damaged(&file).all(|it| file.starts_with(&read(&it))));
-}
-
-#[test]
-fn an_unreadable_record_of_a_clean_stop_is_removed() {
-    let name = "clean-stop.dat";
-    let mut disk = FailingDisk::unreadable(disk_with(name, &[1; 36]), name, 0);
-    let last_stop = CleanStop::take(&mut disk, directory(), Some(directory()));
-    assert_eq!(last_stop.unwrap(), LastStop::Unknown);
-    assert!(disk.list(directory()).unwrap().is_empty());
-}
-
-#[test]
 fn the_files_of_each_release_show_no_damage() {
     let releases: [&[u8]; 3] = [
         include_bytes!("../../tests/kept/0.1.0-first.cluster"),
@@ -239,8 +168,7 @@ fn the_files_of_each_release_show_no_damage() {
         kept::unpack(release, fresh.path()).unwrap();
         let (disk, directory) = (&mut OsDisk, &fresh.join("node0/cluster"));
         assert!(node_state::repair(disk, directory).unwrap());
-        roster_file::repair(disk, directory).unwrap();
-        IdentityFiles::open(disk, directory, None).unwrap();
+        record::read_in(disk, directory).unwrap();
         let log = RecordingLog::open(disk, directory, Durability::OnDisk).unwrap();
         assert!(log.recording_id().is_some());
         let files = disk.list(directory).unwrap();

@@ -6,13 +6,15 @@ use std::{
 };
 
 /// A file that cannot be used. The consensus module reports it as the `ModuleError` of that name.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum StorageError {
+    #[error("{}: {cause}", path.display())]
     File {
         path: PathBuf,
         cause: Box<dyn std::error::Error + Send + Sync>,
     },
     /// The two directories of a node, each described with its owner, do not belong together.
+    #[error("{cluster_dir}, but {archive_dir}")]
     ForeignArchive {
         cluster_dir: String,
         archive_dir: String,
@@ -21,9 +23,10 @@ pub(crate) enum StorageError {
 
 impl StorageError {
     /// Returns the conversion of an I/O error about the file at `path`.
-    pub(super) fn at(path: &Path) -> impl FnOnce(io::Error) -> Self {
+    pub(super) fn at(path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
+        let path = path.to_owned();
         move |error| Self::File {
-            path: path.to_owned(),
+            path,
             cause: error.into(),
         }
     }

@@ -1,11 +1,9 @@
 //! The cluster and the owner that a running node's record names (09 §19.4 I).
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use taranis_runtime::{
+    io::{BlockingOps, Completion, FileOps},
+    mem::Word64,
 };
-
-use taranis_runtime::io::{BlockingOps, Completion, FileOps};
 
 use super::{
     evidence::IdentityRecord,
@@ -15,16 +13,22 @@ use super::{
 use crate::consensus::identity::{Claim, Identity, Origin, Succession};
 
 /// The confirmed identity of a member, which an archive in its process reads.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct SharedIdentity(Arc<AtomicU64>);
+#[derive(Clone, Debug)]
+pub(crate) struct SharedIdentity(Word64);
+
+impl Default for SharedIdentity {
+    fn default() -> Self {
+        Self(Word64::alone(0))
+    }
+}
 
 impl SharedIdentity {
     pub(crate) fn get(&self) -> Option<Identity> {
-        Identity::new(self.0.load(Ordering::Relaxed))
+        Identity::new(self.0.load_relaxed().cast_unsigned())
     }
 
     pub(crate) fn set(&self, identity: Option<Identity>) {
-        (self.0).store(identity.map_or(0, Identity::get), Ordering::Relaxed);
+        (self.0).store_relaxed(identity.map_or(0, Identity::get).cast_signed());
     }
 }
 

@@ -7,10 +7,8 @@ use std::{
 
 use taranis_runtime::io::Disk;
 
-use super::error::StorageError;
-
 /// The length from which a file counts as damaged. A recording log of it has four million entries.
-const LENGTH_MAX: u64 = 256 << 20;
+pub(super) const LENGTH_MAX: u64 = 256 << 20;
 
 /// Reads a file that must exist.
 pub(crate) fn read_existing(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
@@ -25,30 +23,7 @@ pub(super) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> 
     }
 }
 
-/// Like [`read`], but also decodes the file.
-pub(super) fn read_with<T>(
-    disk: &dyn Disk,
-    path: PathBuf,
-    decode: impl FnOnce(&[u8]) -> Result<T, String>,
-) -> Result<Option<T>, StorageError> {
-    let decoded = match read(disk, &path) {
-        Ok(file) => file.as_deref().map(decode).transpose().map_err(Into::into),
-        Err(error) => Err(error.into()),
-    };
-    decoded.map_err(|cause| StorageError::File { path, cause })
-}
-
-/// Replaces a file atomically, by writing `{name}.new` and renaming it.
-pub(super) fn replace(
-    disk: &mut dyn Disk,
-    directory: &Path,
-    name: &str,
-    bytes: &[u8],
-) -> Result<(), StorageError> {
-    let path = directory.join(name);
-    replace_at(disk, &path, bytes).map_err(StorageError::at(&path))
-}
-
+/// Replaces a file atomically, by writing it with the suffix `.new` and renaming it.
 pub(super) fn replace_at(disk: &mut dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let new = suffixed(path, ".new");
     // An earlier attempt may have left the file. If it cannot be removed, `create` says why.

@@ -122,7 +122,10 @@ fn a_recording_is_buffered_if_direct_writes_are_refused_after_the_start() {
         await grep -q 'belongs to cluster' log
         await taranis cluster snapshot
         # Only new files get onto the ramfs. A node exits if its open files vanish.
-        for file in $(ls '{0}'); do touch ramfs/$file; mount --bind '{0}'/$file ramfs/$file; done
+        for file in $(ls '{0}'); do
+            if [ -d '{0}'/$file ]; then mkdir ramfs/$file; else touch ramfs/$file; fi
+            mount --bind '{0}'/$file ramfs/$file
+        done
         mount --rbind ramfs '{0}'
         show snapshot taranis cluster snapshot --timeout 20
         kill $!; wait; show log cat log",

@@ -189,7 +189,7 @@ fn a_directory_that_cannot_be_written_is_named_by_its_setting() {
     let below_a_file = disk.join("file/below").display().to_string();
     // Even root cannot open a directory as the lock file.
     let unlockable = disk.join("unlockable");
-    fs::create_dir_all(unlockable.join(taranis_runtime::mem::dir_lock::LOCK_FILE_NAME)).unwrap();
+    fs::create_dir_all(unlockable.join("taranis.lock/owners")).unwrap();
     for key in ["driver.dir", "archive.dir", "cluster.dir"] {
         for dir in [&below_a_file, unlockable.to_str().unwrap()] {
             let parts = [&format!("{key}=`{dir}`: "), "that this user can write to"];
@@ -274,7 +274,7 @@ fn init_if_needed_founds_a_cluster_only_on_the_first_member_and_only_once() {
             &format!("--set=cluster.member_id={id}"),
         ]);
         assert!(done.status.success(), "{done:?}");
-        fs::read(disk.join("cluster/roster.dat")).ok()
+        fs::read(disk.join("cluster/member-record.dat")).ok()
     };
     assert_eq!(init(1), None);
     let roster = init(0);

@@ -51,7 +51,7 @@ impl Host {
             "[process]\nthreading_mode = \"SHARED\"\n[driver]\ndir = \"{root}/state/driver\"\n\
              [archive]\ndir = \"{root}/state/archive\"\nsegment_file_length = \"{SEGMENT_LENGTH}\"\n\
              [cluster]\ndir = \"{root}/state/cluster\"\nmembers = \"{MEMBERS}\"\n\
-             log_channel = \"aeron:udp?term-length=1m\"\n",
+             log_channel = \"aeron:udp?term-length=1m\"\n[membership]\nidentity_dir = \"{root}/state\"\n",
             root = host.0.path().display()
         );
         fs::write(host.0.join("node.toml"), settings).unwrap();
@@ -347,7 +347,7 @@ fn the_group_may_use_a_node_and_others_are_told_to_join_it() {
     for name in [
         "archive/0-0.rec",
         "cluster/recording.log",
-        "cluster/taranis.lock",
+        "cluster/taranis.lock/owners",
     ] {
         let path = host.0.join("state").join(name);
         chown(&path, Some(0), Some(0)).unwrap();
@@ -358,7 +358,8 @@ fn the_group_may_use_a_node_and_others_are_told_to_join_it() {
         host.is_denied(SERVICE, line, "give it to user 54321 with chown");
         chown(&path, Some(SERVICE.0), Some(SERVICE.1)).unwrap();
     }
-    assert!(host.0.join("state/cluster/clean-stop.dat").exists());
+    let record = fs::read(host.0.join("state/cluster/member-record.dat")).unwrap();
+    assert!(String::from_utf8_lossy(&record).contains("\nclean-stop "));
 }
 
 #[test]

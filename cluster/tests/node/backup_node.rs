@@ -193,7 +193,10 @@ pub(crate) fn restore(from: (&Path, &Path), to: (&Path, &Path)) {
         }
         for file in fs::read_dir(from).unwrap() {
             let file = file.unwrap();
-            fs::copy(file.path(), to.join(file.file_name())).unwrap();
+            // The lock is a directory.
+            if file.path().is_file() {
+                fs::copy(file.path(), to.join(file.file_name())).unwrap();
+            }
         }
     }
 }

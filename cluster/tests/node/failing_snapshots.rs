@@ -212,10 +212,14 @@ fn the_part_of_a_java_service_is_deleted_when_another_service_fails_the_snapshot
         return drop(node.stop());
     };
     java.ready(TIMEOUT).unwrap();
+    let mut was_listed = false;
     wait_for("the recording has been listed and deleted", || {
         let files = fs::read_dir(directories.disk.join("archive")).unwrap();
         let mut names = files.map(|file| file.unwrap().file_name());
-        fs::read(cluster.join("garbage.dat")).is_ok_and(|list| list.is_empty())
+        let file = fs::read(cluster.join("member-record.dat")).unwrap_or_default();
+        was_listed |= String::from_utf8_lossy(&file).contains("\ngarbage ");
+        was_listed
+            && !crate::identity::record_in(&cluster).contains("\ngarbage ")
             && !names.any(|name| name.to_string_lossy().starts_with("1-"))
     });
     node.stop().unwrap();

@@ -11,11 +11,27 @@ use crate::{
     restart::restart_all,
 };
 
-/// Returns the identity in a directory's `cluster-identity.txt`, once the file marks it as
-/// confirmed.
+/// Returns the text of the newest version in a directory's member record, or none if there is no record.
+pub(crate) fn record_in(directory: &Path) -> String {
+    let file = fs::read(directory.join("member-record.dat")).unwrap_or_default();
+    let text = String::from_utf8_lossy(&file);
+    let sequence = |it: &&str| value_in(it, "sequence=")?.parse::<u64>().ok();
+    let newest = text
+        .split('\0')
+        .filter(|it| it.contains("\ncrc32="))
+        .max_by_key(sequence);
+    newest.unwrap_or_default().to_owned()
+}
+
+/// Returns the rest of the first line that begins with `key`.
+pub(crate) fn value_in<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+    text.lines().find_map(|it| it.strip_prefix(key))
+}
+
+/// Returns the confirmed identity in a directory's member record.
 fn identity_in(directory: &Path) -> Option<String> {
-    let text = fs::read_to_string(directory.join("cluster-identity.txt")).ok()?;
-    let identity = text.lines().next()?.strip_prefix("identity=")?;
+    let text = record_in(directory);
+    let identity = value_in(&text, "identity=")?;
     text.contains("state=confirmed")
         .then(|| identity.to_owned())
 }
@@ -32,7 +48,7 @@ pub(crate) fn await_identity(nodes: &Nodes, ids: &[usize]) -> String {
 }
 
 /// Waits until a line of the member's log contains all of these texts.
-fn await_line(nodes: &Nodes, id: usize, texts: &[&str]) {
+pub(crate) fn await_line(nodes: &Nodes, id: usize, texts: &[&str]) {
     nodes.until(&format!("member {id} logs {texts:?}"), || {
         let has_all = |line: &str| texts.iter().all(|text| line.contains(text));
         nodes.log(id).lines().any(has_all).then_some(())
@@ -42,7 +58,10 @@ fn await_line(nodes: &Nodes, id: usize, texts: &[&str]) {
 /// Runs a subcommand of `taranis cluster` with a stopped member's settings.
 fn output_of_stopped(nodes: &Nodes, id: usize, subcommand: &str) -> Output {
     let mut command = nodes.command(id);
-    command.args(["cluster", subcommand, "--config"]);
+    command
+        .arg("cluster")
+        .args(subcommand.split(' '))
+        .arg("--config");
     command.arg(nodes.config(id)).output().unwrap()
 }
 
@@ -51,7 +70,7 @@ fn run_stopped(nodes: &Nodes, id: usize, subcommand: &str) {
     assert!(output.status.success(), "{output:?}");
 }
 
-fn members_line(config: &str) -> &str {
+pub(crate) fn members_line(config: &str) -> &str {
     let mut lines = config.lines();
     lines.find(|line| line.starts_with("members")).unwrap()
 }
@@ -108,7 +127,7 @@ fn a_member_of_another_cluster_is_named_by_both_sides_and_a_wiped_one_joins() {
 fn a_member_exits_when_its_files_are_deleted_and_begins_anew_only_once_that_is_accepted() {
     let mut nodes = Nodes::start("node-deleted", 1, &[]);
     nodes.await_first_leader();
-    let archive = nodes.archive_dir(0);
+    let (former, archive) = (await_identity(&nodes, &[0]), nodes.archive_dir(0));
     fs::rename(&archive, archive.with_extension("aside")).unwrap();
     let log = nodes.await_end(0);
     let is_named =
@@ -117,6 +136,9 @@ fn a_member_exits_when_its_files_are_deleted_and_begins_anew_only_once_that_is_a
 
     start_and_accept_loss(&mut nodes, &[0]);
     nodes.await_first_leader();
+    nodes.until("the identity is new", || {
+        (await_identity(&nodes, &[0]) != former).then_some(())
+    });
 }
 
 /// Starts members that lack data, accepts that loss once they have found it, and starts them again.
@@ -150,6 +172,40 @@ fn a_member_that_lacks_nothing_accepts_no_loss() {
     fs::rename(&archive, archive.with_extension("aside")).unwrap();
     nodes.start_node(0);
     await_line(&nodes, 0, &["`taranis cluster accept-loss`"]);
+}
+
+#[test]
+fn a_survivor_that_drops_a_majority_must_accept_the_loss_and_becomes_another_cluster() {
+    let mut nodes = Nodes::start("node-survivor", 3, &[]);
+    nodes.await_first_leader();
+    let former = await_identity(&nodes, &[0, 1, 2]);
+    (0..3).for_each(|id| nodes.kill(id));
+    let config = fs::read_to_string(nodes.config(0)).unwrap();
+    let all = members_line(&config).split('"').nth(1).unwrap();
+    fs::write(
+        nodes.config(0),
+        config.replace(all, all.split('|').next().unwrap()),
+    )
+    .unwrap();
+    let before = record_in(&nodes.cluster_dir(0));
+    let refused = output_of_stopped(&nodes, 0, "accept-members");
+    let text = String::from_utf8_lossy(&refused.stderr);
+    assert!(
+        text.contains("1,2 are a majority") && text.contains("--accept-loss"),
+        "{text}"
+    );
+    assert_eq!(
+        (refused.status.code(), record_in(&nodes.cluster_dir(0))),
+        (Some(1), before)
+    );
+
+    run_stopped(&nodes, 0, "accept-members --accept-loss");
+    (0..3).for_each(|id| nodes.start_node(id));
+    nodes.until("both parts have a leader", || {
+        (0..3).all(|id| nodes.has_settled(id)).then_some(())
+    });
+    assert_eq!(await_identity(&nodes, &[1, 2]), former);
+    assert_ne!(await_identity(&nodes, &[0]), former);
 }
 
 fn swap(one: &Path, other: &Path) {

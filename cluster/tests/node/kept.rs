@@ -16,6 +16,7 @@ use crate::{
     bidder::Bidder,
     harness::{Auction, Nodes, SETTINGS},
     hosts::Hosts,
+    identity::{record_in, value_in},
     kept_service::PublishingAuction,
     purged_logs::log_start_in,
     remote::run,
@@ -225,8 +226,9 @@ fn members_keep_the_roster_the_version_and_the_output_of_957d1fb2() {
     kept::unpack(FORMAT_4, &unpacked).unwrap();
     let read = |nodes: &Nodes, id, name| fs::read(nodes.cluster_dir(id).join(name)).unwrap();
     let incarnation = |nodes: &Nodes, id| {
-        let roster = String::from_utf8(read(nodes, id, "roster.dat")).unwrap();
-        roster.lines().nth(1).unwrap().to_owned()
+        let dir = nodes.cluster_dir(id);
+        let text = fs::read_to_string(dir.join("roster.dat")).unwrap_or_else(|_| record_in(&dir));
+        value_in(&text, "incarnation=").unwrap().to_owned()
     };
     let major_version = |nodes: &Nodes, id| read(nodes, id, "node-state.dat")[2];
     let incarnations = [0, 1, 2].map(|id| {

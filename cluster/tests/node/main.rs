@@ -26,6 +26,7 @@ mod figures;
 mod frozen_disks;
 mod full_terms;
 mod harness;
+mod hidden_data;
 mod hosts;
 mod identity;
 mod kept;

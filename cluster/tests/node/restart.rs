@@ -75,9 +75,10 @@ fn await_agreement(members: &impl Members, ids: &[usize], count: i64) -> Vec<i64
     })
 }
 
-/// Returns the lines of a member's `roster.dat` that name the member and its cluster.
+/// Returns the lines of a member's roster that name the member and its cluster.
 fn names_of(members: &impl Members, id: usize) -> Vec<String> {
-    let roster = fs::read_to_string(members.cluster_dir(id).join("roster.dat")).unwrap_or_default();
+    let record = crate::identity::record_in(&members.cluster_dir(id));
+    let roster = record.split_once("\nroster ").unwrap_or_default().1;
     let is_name = |line: &&str| line.starts_with("incarnation=") || line.starts_with("identity=");
     roster.lines().filter(is_name).map(str::to_owned).collect()
 }

@@ -2,6 +2,7 @@
 //! Meanwhile a client sends bids to the example auction service.
 
 use std::{
+    collections::BTreeMap,
     env, fs,
     path::{Path, PathBuf},
     process::Command,
@@ -93,12 +94,20 @@ fn await_progress_on_all(nodes: &Nodes, bidder: &Bidder) {
     nodes.await_first_leader();
 }
 
-/// Stops a member with SIGTERM and starts the current build on the same directories.
+/// Stops or kills a member, and starts the current build on the same directories.
 fn upgrade(nodes: &mut Nodes, bidder: &Bidder, id: usize, released: &Path) {
     assert_eq!(running_binary(nodes, id), released, "member {id}");
-    nodes.terminate(id);
+    // The first start of the current build migrates the files of a killed member too.
+    match id % 2 {
+        0 => nodes.terminate(id),
+        _ => nodes.kill(id),
+    }
     let released_log_length = nodes.log(id).len();
     bidder.await_more(nodes, BIDS_PER_PHASE);
+    nodes.start_node(id);
+    let record = nodes.archive_dir(id).join("member-record.dat");
+    nodes.until("the migration has begun", || record.exists().then_some(()));
+    nodes.kill(id);
     nodes.start_node(id);
     await_progress_on_all(nodes, bidder);
     // No snapshot is requested after the first member is upgraded, so the member recovers from one
@@ -108,6 +117,36 @@ fn upgrade(nodes: &mut Nodes, bidder: &Bidder, id: usize, released: &Path) {
         let current_log = log.get(released_log_length..)?;
         current_log.contains(RECOVERY).then_some(())
     });
+}
+
+/// Returns the path and the content of each file below a directory.
+fn files_below(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = fs::read_dir(directory)
+        .unwrap()
+        .map(|it| it.unwrap().path());
+    let of_path = |path: PathBuf| match fs::read(&path) {
+        Ok(bytes) => BTreeMap::from([(path, bytes)]),
+        Err(_) => files_below(&path),
+    };
+    paths.flat_map(of_path).collect()
+}
+
+/// The released build refuses a migrated member's directories, and leaves them unchanged. It joins on empty ones.
+fn go_back(nodes: &mut Nodes, bidder: &Bidder, id: usize, released: &Path) {
+    nodes.kill(id);
+    let directories = [nodes.cluster_dir(id), nodes.archive_dir(id)];
+    let files = || directories.each_ref().map(|it| files_below(it));
+    let before = files();
+    start_released(nodes, id, released);
+    let log = nodes.await_end(id);
+    assert!(log.contains("Is a directory"), "{log}");
+    assert!(files() == before);
+    nodes.wipe(id);
+    start_released(nodes, id, released);
+    await_progress_on_all(nodes, bidder);
+    nodes.terminate(id);
+    nodes.start_node(id);
+    await_progress_on_all(nodes, bidder);
 }
 
 /// Follows the procedure in `docs/upgrading.md`: one member at a time, and the leader last.
@@ -148,6 +187,7 @@ fn a_rolling_upgrade_from_the_released_build_loses_no_bid() {
         let log = nodes.log(id);
         assert!(!log.contains("does not trust its unsynced data"), "{log}");
     }
+    go_back(&mut nodes, &bidder, last, &released);
     bidder.hold_and_compare(&nodes);
     let (bids, sessions) = (bidder.answered(), bidder.sessions());
     println!("the cluster answered {bids} bids over {sessions} sessions");

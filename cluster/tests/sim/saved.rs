@@ -88,6 +88,7 @@ plans! {
     longest_log_reaches_nobody,
     lost_request_for_a_setup,
     lost_segment_costs_the_vote,
+    member_goes_on_before_its_archive_returns,
     members_offer_unloadable_snapshots,
     needed_follower_is_overrun,
     new_disk_before_an_identity,

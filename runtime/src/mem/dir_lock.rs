@@ -22,6 +22,8 @@ use crate::io::permissions::file_owner::open_or_create;
 /// The name of the lock file in its directory. The file remains when the lock is released. Code
 /// that empties the directory must delete it last, while still holding the lock.
 pub const LOCK_FILE_NAME: &str = "taranis.lock";
+/// The name of the lock file if [`LOCK_FILE_NAME`] is a directory, which releases before 0.3.0 refuse.
+pub(crate) const NESTED_NAME: &str = "owners";
 
 /// The fixed length of a line in the lock file. The first line names the holder and is overwritten
 /// in place, so a reader never sees a partial line.
@@ -101,7 +103,11 @@ impl DirectoryLock {
     /// [`LockError::Held`] if a running process holds the lock, [`LockError::Unsupported`] if the
     /// file system does not support locks, or [`LockError::Io`] for any other I/O error.
     pub fn acquire_named(directory: &Path, name: &str, owner: Owner) -> Result<Self, LockError> {
-        Self::acquire_file(directory.join(name), owner, huge_page_size(directory))
+        let mut path = directory.join(name);
+        if path.is_dir() {
+            path.push(NESTED_NAME);
+        }
+        Self::acquire_file(path, owner, huge_page_size(directory))
     }
 
     fn acquire_file(

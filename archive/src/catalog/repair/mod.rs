@@ -168,6 +168,13 @@ pub(crate) fn repair_at(
     }
     sums::recovery::fill_short_segments(disk, directory, catalog).map_err(at(directory))?;
     coverage::check(disk, directory, catalog).map_err(at(directory))?;
+    // A new recording must not take the files of one that the catalog lacks.
+    let after_files = names
+        .last_recording_id()
+        .map_or(0, |it| it.saturating_add(1));
+    if after_files < i64::MAX {
+        catalog.next_recording_id = catalog.next_recording_id.max(after_files);
+    }
     Ok(Recovered { repairs, ends })
 }
 

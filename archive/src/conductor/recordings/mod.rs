@@ -131,8 +131,7 @@ impl Recordings {
         self.subscriptions.expect_overlap(subscription_id, overlap);
     }
 
-    /// Fails if the limit of active recordings is reached, or if the free disk space is known to be at
-    /// or below the threshold.
+    /// Fails if the limit of active recordings is reached, or if the disk has no space.
     fn must_have_capacity(&mut self, services: &Services) -> Result<(), Refusal> {
         let max = services.settings.max_concurrent_recordings;
         self.is_refusing = self.recorders.len() >= max;
@@ -140,6 +139,11 @@ impl Recordings {
             let reason = format!("max concurrent recordings reached at {max}");
             return Err(Refusal::new(ErrorCode::MaxRecordings, reason));
         }
+        self.must_have_space(services)
+    }
+
+    /// Fails if the free disk space is known to be at or below the threshold.
+    pub(super) fn must_have_space(&self, services: &Services) -> Result<(), Refusal> {
         let threshold = services.settings.low_storage_space_threshold.0;
         if threshold > 0
             && let Ok(usable) = self.names.free_bytes(&services.context.dir)

@@ -22,6 +22,7 @@ use super::{
     error::{OperatorError, of_file},
     files::verified_log,
 };
+use crate::storage::record::{Directories, Found};
 use crate::{
     admin::output::{Cell, Table},
     consensus::{
@@ -112,7 +113,9 @@ impl Plan {
             last_term_base: last.map_or(0, |last| last.base),
             log_end: log_end.map_err(of_file(archive_dir))?,
             node_state: state.map_or(NodeStateEntry::ABSENT, |(_, entry)| entry),
-            stored: Stored::read(&OsDisk, cluster_dir)?,
+            stored: Found::read(&OsDisk, Directories::both(cluster_dir, archive_dir))?
+                .record
+                .roster,
             snapshot,
             log: log.cloned(),
         })

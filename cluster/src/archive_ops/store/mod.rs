@@ -10,30 +10,23 @@
 //! | left by an abandoned replication | [`Store::poll`] | that has ended |
 //! | left by an interrupted snapshot | [`Store::search`] | no snapshot is in progress |
 //!
-//! The list is stored in `garbage.dat`. A recording is deleted only if this node has listed it, the
+//! The list is stored in the member record. A recording is deleted only if this node has listed it, the
 //! archive still has the very same recording, and the recording log on disk does not name it.
-//! A restart would not find a copy that the file lacks, so a snapshot's copy begins only after
-//! [`Store::rewrite`] has shown that the file can be written.
 
-mod file;
+mod list;
 mod orphans;
 
 use std::{
-    mem,
-    path::{Path, PathBuf},
     sync::{Arc, Weak},
     task::Poll,
 };
 
 use taranis_archive::error::ErrorCode;
-use taranis_runtime::{
-    io::{BlockingOps, Completion, Disk, FileOps},
-    retry_backoff::RetryBackoff,
-};
+use taranis_runtime::retry_backoff::RetryBackoff;
 
-pub(crate) use self::file::Fingerprint;
+pub(crate) use self::list::Fingerprint;
 use self::{
-    file::{ANNOUNCED_LOG, FILE_NAME, LogIdentity},
+    list::{ANNOUNCED_LOG, LogIdentity},
     orphans::OrphanSearch,
 };
 use super::{
@@ -44,17 +37,15 @@ use super::{
     snapshot::Owner,
 };
 use crate::storage::{
-    damage,
-    file_writer::{self, AsyncFile, FileWriter, WriteFailed},
+    file_writer::AsyncFile as _,
+    record::{Part, RecordWriter},
     recording_log::{RecordingLog, SnapshotSet, TermMetadata},
 };
 
 /// The interval at which the list is compared with the recording log.
 const SWEEP_INTERVAL_NS: i64 = 10_000_000;
-/// The interval at which a failed write of the file is repeated.
-const RETRY_INTERVAL_NS: i64 = 5_000_000_000;
 
-/// The list of recordings that may have to be deleted. `Store::default()` has no file, so its list
+/// The list of recordings that may have to be deleted. `Store::default()` has no record, so its list
 /// is lost when the process ends.
 #[derive(Debug, Default)]
 pub(crate) struct Store {
@@ -67,16 +58,8 @@ pub(crate) struct Store {
     in_flight: Option<(i64, Option<Reason>, Request)>,
     search: OrphanSearch,
     sweep_ns: i64,
-    writer: Option<FileWriter<()>>,
-    directory: PathBuf,
-    /// Why the file is outdated.
-    failure: Option<WriteFailed>,
-    retry_ns: i64,
-    /// The contents of the file once the writer is idle.
-    image: Vec<u8>,
+    part: Option<Part<Vec<i64>>>,
     has_changed: bool,
-    /// Whether the file must be written even if it would stay the same.
-    must_write: bool,
 }
 
 /// What is known about log recordings that the recording log does not name.
@@ -118,60 +101,37 @@ enum State {
 }
 
 impl Store {
-    /// Reads the list that the previous process left. An unreadable file counts as empty, so its
-    /// recordings are never deleted and only waste disk space.
-    pub(crate) fn open(disk: &dyn Disk, directory: &Path, log: &RecordingLog) -> Self {
-        let image = damage::read_words(disk, &directory.join(FILE_NAME));
-        let found = file::decode(&image, log).into_iter();
+    /// Takes the list that the previous process has left.
+    pub(crate) fn new(words: Vec<i64>, log: &RecordingLog) -> Self {
+        let found = list::decode(&words, log).into_iter();
         let entry = |(recording_id, fingerprint)| Entry {
             fingerprint: Some(fingerprint),
             ..Entry::new(recording_id, State::Unwanted(Reason::Unused))
         };
         Self {
             entries: found.filter(|(id, _)| !log.names(*id)).map(entry).collect(),
-            first_log: match file::announces_log(&image, log) {
+            first_log: match list::announces_log(&words, log) {
                 true => FirstLog::Announced,
                 false => FirstLog::Unknown,
             },
-            writer: Some(FileWriter::new(directory.to_owned(), FILE_NAME)),
-            directory: directory.to_owned(),
-            has_changed: !image.is_empty(),
-            image,
+            has_changed: !words.is_empty(),
+            part: Some(Part::stored(words)),
             ..Self::default()
         }
     }
 
-    /// Writes the file again, even after a failure. Call this before a copy, and await [`Self::may_copy`].
-    pub(crate) fn rewrite(&mut self) {
-        self.take_failure();
-        (self.must_write, self.has_changed) = (true, true);
-    }
-
-    /// Returns whether the write has ended, so that the copy of a member's recording may begin.
-    ///
-    /// # Errors
-    /// The write has failed, and its cause is logged.
-    pub(crate) fn may_copy(
-        &self,
-        member_id: i32,
-        recording_id: i64,
-    ) -> Result<bool, ArchiveOpError> {
-        match self.failure {
-            None => Ok(self.is_stored()),
-            Some(_) => Err(ArchiveOpError::NotCopied {
-                leader: member_id,
-                recording_id,
-                what: "has not begun, because garbage.dat cannot be written; check the disk of cluster.dir",
-            }),
+    /// Carries a change of the list into the record.
+    #[inline]
+    pub(crate) fn carry(&mut self, record: &mut RecordWriter) {
+        if let Some(part) = &mut self.part {
+            record.carry_into_first(part, |record, words| record.garbage = words);
         }
     }
 
-    /// Returns why the last write has failed, and allows further writes.
-    fn take_failure(&mut self) -> Option<WriteFailed> {
-        let failed = self.failure.take()?;
-        self.writer = Some(FileWriter::new(self.directory.clone(), FILE_NAME));
-        self.image.clear();
-        Some(failed)
+    /// Returns whether no write of the list is pending.
+    #[inline]
+    pub(crate) fn is_idle(&self) -> bool {
+        self.part.as_ref().is_none_or(Part::is_stored)
     }
 
     /// Lists a recording that is being made. Call this before [`Self::poll`] in the duty cycle in
@@ -194,7 +154,7 @@ impl Store {
         lease
     }
 
-    /// Ignores the announcement in the file, because the member may have had a log since then.
+    /// Ignores the announcement in the record, because the member may have had a log since then.
     pub(crate) const fn ignore_announcement(&mut self) {
         self.first_log = FirstLog::Unknown;
     }
@@ -217,20 +177,11 @@ impl Store {
 
     /// Announces the member's first log recording, which the recording log can name only after it has
     /// begun. Returns whether it may begin.
-    ///
-    /// # Errors
-    /// The file could not be written. The next call tries again.
-    pub(crate) fn announce_log(&mut self) -> Result<bool, WriteFailed> {
-        match self.first_log {
-            FirstLog::Unknown => return Ok(true),
-            FirstLog::Absent => (self.first_log, self.has_changed) = (FirstLog::Announced, true),
-            FirstLog::Announced => {}
+    pub(crate) fn announce_log(&mut self) -> bool {
+        if self.first_log == FirstLog::Absent {
+            (self.first_log, self.has_changed) = (FirstLog::Announced, true);
         }
-        if let Some(failed) = self.take_failure() {
-            self.first_log = FirstLog::Absent;
-            return Err(failed);
-        }
-        Ok(self.is_stored())
+        self.first_log == FirstLog::Unknown || self.is_stored()
     }
 
     /// Lists recordings that the recording log is about to forget, and deletes them afterwards. It
@@ -329,10 +280,6 @@ impl Store {
         if self.first_log == FirstLog::Announced && log.recording_id().is_some() {
             (self.first_log, self.has_changed) = (FirstLog::Unknown, true);
         }
-        if self.failure.is_some() && !self.entries.is_empty() && now_ns >= self.retry_ns {
-            self.retry_ns = now_ns.saturating_add(RETRY_INTERVAL_NS);
-            self.rewrite();
-        }
         let has_work = self.has_changed || !self.entries.is_empty();
         // Wait while the recording log is being written: its file may still name a recording that
         // is already gone from the entries in memory.
@@ -365,7 +312,7 @@ impl Store {
         }
     }
 
-    /// Whether the file lists every recording.
+    /// Whether the record lists every recording.
     pub(crate) fn is_stored(&self) -> bool {
         !self.has_changed && self.is_checked() && self.is_idle()
     }
@@ -472,52 +419,9 @@ impl Store {
         };
         let listed = |it: &Entry| Some((it.recording_id, it.fingerprint?));
         let recordings: Vec<_> = self.entries.iter().filter_map(listed).collect();
-        let must_write = mem::take(&mut self.must_write);
-        let image = match must_write {
-            true => file::encode_with_header(identity, &recordings),
-            false => file::encode(identity, &recordings),
-        };
-        if let Some(writer) = &mut self.writer
-            && (must_write || image != self.image)
-        {
-            self.image.clone_from(&image);
-            writer.stage([file_writer::Step::Replace { image }], None);
+        if let Some(part) = &mut self.part {
+            part.set(list::encode(identity, &recordings));
         }
-    }
-}
-
-impl AsyncFile for Store {
-    fn take(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Option<Completion> {
-        match &mut self.writer {
-            Some(writer) => writer.take(completion, files, blocking_ops),
-            None => Some(completion),
-        }
-    }
-
-    /// Continues to write the file. A failure does not stop the node, because a full disk must not
-    /// keep it from deleting recordings, and an outdated file is harmless.
-    fn work(
-        &mut self,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Result<usize, WriteFailed> {
-        if let Some(writer) = &mut self.writer
-            && let Err(failed) = writer.work(files, blocking_ops)
-        {
-            tracing::warn!("{failed}; unused recordings may remain if this process is killed");
-            (self.writer, self.failure) = (None, Some(failed));
-        }
-        Ok(0)
-    }
-
-    #[inline]
-    fn is_idle(&self) -> bool {
-        self.writer.as_ref().is_none_or(FileWriter::is_idle)
     }
 }
 

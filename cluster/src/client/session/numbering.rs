@@ -227,8 +227,8 @@ impl Numbering {
 
     /// Returns whether the application has yet to be told of lost responses.
     #[inline]
-    pub(in crate::client) fn has_lost_responses(&self) -> bool {
-        self.window.as_ref().is_some_and(|it| it.lost.is_some())
+    pub(in crate::client) fn has_lost_responses(&mut self) -> bool {
+        self.window.as_mut().is_some_and(Window::has_lost)
     }
 
     /// Notes that every offer so far is either committed or queued for the next leader.

@@ -131,13 +131,21 @@ impl Window {
         }
     }
 
+    /// Returns whether the application has yet to be told of lost responses.
+    #[inline]
+    pub(crate) fn has_lost(&mut self) -> bool {
+        if self.lost.is_none()
+            && let Some(received) = self.silences.as_ref().and_then(|_| self.received())
+        {
+            self.lost = self.silences.as_mut().and_then(|it| it.take(received));
+        }
+        self.lost.is_some()
+    }
+
     /// Returns the next messages whose responses are lost, for the application.
     #[inline]
     pub(crate) fn take_lost(&mut self) -> Option<RangeInclusive<i64>> {
-        self.lost.take().or_else(|| {
-            let received = self.silences.as_ref().and_then(|_| self.received())?;
-            self.silences.as_mut()?.take(received)
-        })
+        self.has_lost().then(|| self.lost.take())?
     }
 
     /// Notes that a service repeats its outcomes from the number `first` on, up to its next report.

@@ -1,5 +1,5 @@
-//! The message by which Taranis members agree on their cluster's identity, a 64-bit number that
-//! distinguishes it from other clusters. Java members ignore it (08 §1.1).
+//! The messages by which Taranis members agree on their cluster's identity, a 64-bit number that
+//! distinguishes it from other clusters. Java members ignore them (08 §1.1).
 
 use taranis_runtime::sbe;
 
@@ -17,6 +17,17 @@ sbe::messages! {
         proposal: i64,
         ;
         /// The ids in the sender's `cluster.members`, in ascending order and separated by commas.
+        member_ids: &'a str,
+    }
+
+    /// A member's announcement that the identity in its trailer has replaced another after an accepted loss.
+    NewIdentity<'a> = 1096, block 16 {
+        /// The former identity, cast to `i64`.
+        former: i64,
+        /// The term whose leader has drawn the new one.
+        leadership_term_id: i64,
+        ;
+        /// As in `Introduction`.
         member_ids: &'a str,
     }
 }

@@ -17,7 +17,7 @@ use super::{
     },
     digest::ServiceDigest,
     egress::{AdminResponse, Challenge, NewLeaderEvent, SessionEvent},
-    identity::Introduction,
+    identity::{Introduction, NewIdentity},
     ingress::{
         AdminRequest, ChallengeResponse, SessionCloseRequest, SessionConnectRequest,
         SessionKeepAlive,
@@ -71,6 +71,7 @@ sbe::dispatch! {
         ServiceDigest,
         GetReady,
         Introduction<'a>,
+        NewIdentity<'a>,
         Hello<'a>,
         RosterMessage<'a>,
         ChangeRequest<'a>,
@@ -161,6 +162,7 @@ mod tests {
             ServiceDigest::TEMPLATE_ID,
             GetReady::TEMPLATE_ID,
             Introduction::TEMPLATE_ID,
+            NewIdentity::TEMPLATE_ID,
         ];
         for id in between_members {
             assert!(

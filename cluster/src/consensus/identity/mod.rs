@@ -53,6 +53,14 @@ impl fmt::Display for Identity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Origin(pub(crate) Option<Identity>);
 
+/// How an identity has replaced another after an accepted loss (09 §19.4 I 12).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Succession {
+    pub(crate) former: Identity,
+    /// The term whose leader has drawn the new identity.
+    pub(crate) term: i64,
+}
+
 /// A member's on-disk state in the agreement on the cluster identity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Claim {
@@ -61,7 +69,7 @@ pub(crate) enum Claim {
     None,
     /// The member has accepted this proposal, which the others may not have yet.
     Proposed(Identity),
-    /// This is permanently the identity of the member's cluster.
+    /// This is the identity of the member's cluster. Only an accepted loss replaces it.
     Confirmed(Identity),
 }
 

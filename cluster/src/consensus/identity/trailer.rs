@@ -8,7 +8,8 @@
 //!
 //! A member whose membership is static writes the incarnation, the roster's stamp and the flags as
 //! zero. The flags are 1 if the sender is impaired, 2 if it follows the live log, and 4 if it is
-//! blank. A static member sets only the flag 8, if the identity is that of the backup from which it was restored.
+//! blank. A static member sets the flag 8 if the identity is that of the backup from which it was restored.
+//! Any member sets the flag 16 while it has accepted a loss.
 
 use taranis_runtime::sbe::MessageHeader;
 
@@ -25,6 +26,7 @@ const IMPAIRED: u8 = 1;
 const LIVE: u8 = 2;
 const BLANK: u8 = 4;
 const RESTORED: u8 = 8;
+const ACCEPTED_LOSS: u8 = 16;
 const MAGIC_AT: usize = 36;
 /// Marks the end of a trailer. No consensus message otherwise ends in these bytes: they are not
 /// UTF-8, and as an integer, or the high half of one, they are far below -1.
@@ -37,6 +39,7 @@ pub(crate) struct Trailer {
     pub(crate) identity: Option<Identity>,
     /// The identity in the backup from which the sender was restored, as long as it has no claim.
     pub(crate) origin: Option<Identity>,
+    pub(crate) has_accepted_loss: bool,
     pub(crate) member_id: i32,
     /// `None` if the sender's membership is static.
     pub(crate) sender: Option<Sender>,
@@ -48,6 +51,7 @@ impl Trailer {
         Self {
             identity,
             origin: None,
+            has_accepted_loss: false,
             member_id,
             sender: None,
         }
@@ -57,7 +61,8 @@ impl Trailer {
         let mut bytes = [0; LENGTH];
         let named = self.origin.or(self.identity);
         bytes[..8].copy_from_slice(&named.map_or(0, Identity::get).to_le_bytes());
-        bytes[FLAGS_AT] = u8::from(self.origin.is_some()) * RESTORED;
+        bytes[FLAGS_AT] = (u8::from(self.origin.is_some()) * RESTORED)
+            | (u8::from(self.has_accepted_loss) * ACCEPTED_LOSS);
         bytes[MEMBER_ID_AT..MEMBER_ID_AT + 4].copy_from_slice(&self.member_id.to_le_bytes());
         bytes[MAGIC_AT..].copy_from_slice(&MAGIC);
         if let Some(sender) = self.sender {
@@ -103,6 +108,7 @@ impl Trailer {
             }),
             identity: named.filter(|_| !is_restored),
             origin: named.filter(|_| is_restored),
+            has_accepted_loss: bytes[FLAGS_AT] & ACCEPTED_LOSS != 0,
             member_id: i32::from_le_bytes(*bytes[MEMBER_ID_AT..].first_chunk()?),
         })
     }
@@ -146,6 +152,7 @@ mod tests {
             let trailer = Trailer {
                 identity,
                 origin: Identity::new(9).filter(|_| identity.is_none() && sender.is_none()),
+                has_accepted_loss: identity.is_some(),
                 sender,
                 member_id: 2,
             };

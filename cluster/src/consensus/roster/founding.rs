@@ -18,7 +18,7 @@ use crate::consensus::identity::Identity;
 /// interval, and the rest is for the handshakes of their drivers.
 const LISTEN_NS: i64 = 3_000_000_000;
 
-/// What a node's identity files say about its membership of a cluster.
+/// What a node's files say about its membership of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Past {
     /// No file names a cluster.

@@ -32,7 +32,7 @@ const UNREACHABLE: Rank = Rank {
 /// What the membership asks its node to do, in order.
 #[derive(Clone, Debug)]
 pub(crate) enum Action {
-    /// Replace `roster.dat`, and then call [`Membership::on_stored`].
+    /// Store the roster, and then call [`Membership::on_stored`].
     Store(Stored),
     /// Pass this to the election.
     Input(RosterInput),
@@ -185,6 +185,18 @@ impl Membership {
     /// Sets the identity that the node has confirmed or is configured with.
     pub(crate) const fn set_identity(&mut self, identity: Option<Identity>) {
         self.identity = identity;
+    }
+
+    /// Gives the roster the identity that has replaced its own (I 12). Returns whether that is a change.
+    pub(crate) fn rename(&mut self, identity: Identity) -> bool {
+        let Standing::Known(roster) = &mut self.stored.standing else {
+            return false;
+        };
+        let is_change = roster.identity != identity;
+        if is_change {
+            (roster.identity, self.offered) = (identity, None);
+        }
+        is_change
     }
 
     /// Returns this node's part of the trailer.

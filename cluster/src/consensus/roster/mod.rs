@@ -7,10 +7,10 @@
 //! is a random number that a node draws when it has lost its votes or its roster.
 //!
 //! ```text
-//!   operator ── Change ──► leader ── stores ──► roster.dat ──► election (voters, learners)
+//!   operator ── Change ──► leader ── stores ──► its record ──► election (voters, learners)
 //!                            │ Roster ▲ Hello
 //!                            ▼        │
-//!                         other nodes ── store ──► roster.dat ──► election
+//!                         other nodes ── store ──► their records ──► election
 //! ```
 //!
 //! Start with [`Membership`]. Like the election, it does no I/O and reads no clock, so the

@@ -12,7 +12,7 @@ pub(crate) enum Standing {
     Known(Roster),
 }
 
-/// The content of `roster.dat`.
+/// What the member record holds of a node's membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Stored {
     pub(crate) incarnation: Incarnation,

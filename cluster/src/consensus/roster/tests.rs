@@ -1,14 +1,7 @@
 //! Tests of the roster's formats, and of what a node starts with.
 
-use std::path::Path;
-
-use taranis_runtime::io::{Disk as _, MemoryDisk};
-
 use super::*;
-use crate::{
-    module::ModuleError,
-    storage::{node_state::Format, roster_file::FILE_NAME},
-};
+use crate::storage::node_state::Format;
 
 fn member(id: i32) -> Member {
     member_of(&format!("{id},h{id}:1,h{id}:2,[::{id}]:3,h{id}:0,h{id}:5")).unwrap()
@@ -25,52 +18,6 @@ fn stored(standing: Standing) -> Stored {
         incarnation: Incarnation::drawn(0xabc),
         standing,
     }
-}
-
-/// Later releases must keep reading these bytes.
-#[test]
-fn the_file_has_its_documented_format() {
-    let body = "format=1\nincarnation=0000000000000abc\nstanding=roster\n\
-        identity=0000000000000abc\nterm=7\nversion=1\n\
-        member=voter voter 0000000000000abc 0,h0:1,h0:2,[::0]:3,h0:0,h0:5\n\
-        member=learner voter none 3,h3:1,h3:2,[::3]:3,h3:0,h3:5\n";
-    let file = format!("{body}crc32={:08x}\n", crc32fast::hash(body.as_bytes()));
-    let expected = stored(Standing::Known(roster()));
-    assert_eq!(String::from_utf8(expected.encode()).unwrap(), file);
-    assert_eq!(Stored::decode(file.as_bytes()), Ok(expected));
-}
-
-#[test]
-fn a_truncated_or_altered_file_is_refused() {
-    for standing in [Standing::Static, Standing::Blank, Standing::Known(roster())] {
-        let whole = stored(standing);
-        let bytes = whole.encode();
-        assert_eq!(Stored::decode(&bytes), Ok(whole));
-        for at in 0..bytes.len() {
-            let mut altered = bytes.clone();
-            altered[at] ^= 1;
-            assert!(Stored::decode(&bytes[..at]).is_err(), "{at}");
-            assert!(Stored::decode(&altered).is_err(), "{at}");
-        }
-    }
-}
-
-#[test]
-fn a_write_replaces_the_file_and_the_leftovers_of_an_interrupted_write() {
-    let (mut disk, directory) = (MemoryDisk::default(), Path::new("/cluster"));
-    assert!(Stored::read(&disk, directory).unwrap().is_none());
-    disk.create(&directory.join("roster.dat.new"), b"format", 0)
-        .unwrap();
-    for expected in [Standing::Blank, Standing::Known(roster())].map(stored) {
-        expected.write(&mut disk, directory).unwrap();
-        assert_eq!(Stored::read(&disk, directory).unwrap(), Some(expected));
-    }
-    disk.write_at(&directory.join(FILE_NAME), 0, b"F").unwrap();
-    let error = ModuleError::from(Stored::read(&disk, directory).unwrap_err()).to_string();
-    assert!(
-        error.contains("roster.dat") && error.contains("checksum"),
-        "{error}"
-    );
 }
 
 #[test]

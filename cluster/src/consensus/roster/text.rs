@@ -1,4 +1,4 @@
-//! The text form of a roster, which both `roster.dat` and the `Roster` message carry.
+//! The text form of a roster, which both the member record and the `Roster` message carry.
 //!
 //! ```text
 //! identity=5f1c09a27be3d846

@@ -1,4 +1,4 @@
-//! Executes the actions of a member's membership: its writes of `roster.dat`, and its messages.
+//! Executes the actions of a member's membership: its writes of the roster, and its messages.
 
 use super::Flaw;
 use crate::{
@@ -60,7 +60,7 @@ pub(crate) struct RosterProcess {
     hellos: Vec<(i32, Sender, i64)>,
 }
 
-/// A pending write of `roster.dat`. The process may learn of it later than it reaches the disk.
+/// A pending write of the roster. The process may learn of it later than it reaches the disk.
 #[derive(Debug)]
 struct Write {
     stored: Stored,

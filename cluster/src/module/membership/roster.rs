@@ -11,7 +11,7 @@ use crate::{
         identity::Identity,
         members::{Member, Members},
         protocol::{ExecutorInput, RosterInput, To},
-        roster::{Action, Roster, Sender, View},
+        roster::{Action, Roster, Sender, Standing, View},
     },
     module::{
         component::{Component, Create, Due, needs},
@@ -40,7 +40,7 @@ pub(crate) enum RosterEvent {
 
 needs! {
     struct RosterKeeperNeeds;
-    mut: membership, members, leader_log, peers, roster_file, control, faults, outbox;
+    mut: membership, members, leader_log, peers, stored_roster, control, faults, outbox;
     ref: context, own, now, election, member_states;
 }
 
@@ -117,7 +117,8 @@ impl Component for RosterKeeper {
     }
 
     fn poll(&mut self, needs: &mut RosterKeeperNeeds<'_>) -> Result<usize, ModuleError> {
-        let (Some(membership), Some(file)) = (&mut *needs.membership, &mut *needs.roster_file)
+        self.follow_identity(needs)?;
+        let (Some(membership), Some(file)) = (&mut *needs.membership, &mut *needs.stored_roster)
         else {
             return Ok(0);
         };
@@ -125,7 +126,15 @@ impl Component for RosterKeeper {
         membership.set_identity(identity_of(needs.peers, needs.members));
         match file.next_done() {
             // The election learns of the new roster before the next poll.
-            Some(stored) => membership.on_stored(stored, now_ns),
+            Some(mut stored) => {
+                // The identity may have been replaced during the write.
+                if let (Standing::Known(roster), Some(identity)) =
+                    (&mut stored.standing, needs.peers.identity().successor())
+                {
+                    roster.identity = identity;
+                }
+                membership.on_stored(stored, now_ns);
+            }
             None => {
                 observe(
                     &mut self.view,
@@ -159,6 +168,9 @@ impl Component for RosterKeeper {
         event: &Event<'_>,
         needs: &mut RosterKeeperNeeds<'_>,
     ) -> Result<(), ModuleError> {
+        if matches!(event, Event::Roster(_)) {
+            self.follow_identity(needs)?;
+        }
         let (Some(membership), Event::Roster(event)) = (&mut *needs.membership, event) else {
             return Ok(());
         };
@@ -186,6 +198,18 @@ impl Component for RosterKeeper {
 }
 
 impl RosterKeeper {
+    /// Gives the roster the identity that has replaced its own after an accepted loss.
+    fn follow_identity(&mut self, needs: &mut RosterKeeperNeeds<'_>) -> Result<(), ModuleError> {
+        if let Some(identity) = needs.peers.identity().successor()
+            && let Some(membership) = needs.membership.as_mut()
+            && membership.rename(identity)
+            && let Some(roster) = membership.stored().roster().cloned()
+        {
+            self.on_roster(roster, needs)?;
+        }
+        Ok(())
+    }
+
     /// Carries out the pending actions, and returns the work count.
     fn perform_all(&mut self, needs: &mut RosterKeeperNeeds<'_>) -> usize {
         let mut work = 0;
@@ -207,7 +231,7 @@ impl RosterKeeper {
         let own = needs.own;
         match action {
             Action::Store(stored) => {
-                if let Some(file) = &mut *needs.roster_file {
+                if let Some(file) = &mut *needs.stored_roster {
                     file.store(stored);
                 }
             }

@@ -5,16 +5,17 @@ use std::path::PathBuf;
 
 use taranis_runtime::sbe::Message as _;
 
+use super::renewal::Renewal;
 use crate::{
     NOTICE,
     consensus::{
-        codecs::identity::Introduction,
-        identity::{Agreement, Claim, Footing, Identity, Origin, Trailer},
+        codecs::identity::{Introduction, NewIdentity},
+        identity::{Agreement, Claim, Footing, Identity, Origin, Succession, Trailer},
         members::Members,
         roster::Sender,
     },
     module::{context::ModuleContext, error::ModuleError, faults::Faults},
-    storage::{file_writer::AsyncFile as _, identity_files::IdentityFiles, member_ids},
+    storage::{file_writer::AsyncFile as _, stored_identity::StoredIdentity},
 };
 
 /// The interval, while nothing changes, between introductions: the messages in which a member
@@ -40,6 +41,7 @@ pub(crate) struct IdentityFilter {
     origin: Option<Origin>,
     /// Whether a member of the origin has been heard, so that this one is only joining it.
     has_met_origin: bool,
+    renewal: Renewal,
     /// The identity in this member's roster. It holds even before `claim` has been stored.
     of_roster: Option<Identity>,
     /// The cluster identity in the last message that passed `admit` and carried one.
@@ -65,12 +67,13 @@ impl IdentityFilter {
     pub(crate) fn new(context: &ModuleContext, members: &Members) -> Self {
         Self {
             own_id: context.member_id,
-            member_ids: member_ids::text_of(members),
+            member_ids: members.id_text(),
             cluster_dir: context.dir.clone(),
             agreement: Agreement::new(context.member_id, &members.ids(), CLAIM_TIMEOUT_NS),
             claim: Claim::None,
             origin: None,
             has_met_origin: false,
+            renewal: Renewal::default(),
             of_roster: None,
             admitted: None,
             is_awaited: true,
@@ -83,9 +86,11 @@ impl IdentityFilter {
 
     /// Loads the cluster identity that this member has proposed or confirmed, if any, and marks the
     /// directories as this member's. Call this before any message is sent or received.
-    pub(crate) fn begin(&mut self, files: &mut IdentityFiles, now_ns: i64) {
+    pub(crate) fn begin(&mut self, files: &mut StoredIdentity, now_ns: i64) {
         self.now_ns = now_ns;
         (self.claim, self.origin) = (files.claim(), files.origin());
+        self.renewal.on_stored(files.succession());
+        self.renewal.has_accepted_loss = files.has_accepted_loss();
         files.store(self.claim, self.own_id);
     }
 
@@ -94,6 +99,7 @@ impl IdentityFilter {
         Trailer {
             identity: self.claim.confirmed(),
             origin: self.of_backup(),
+            has_accepted_loss: self.renewal.has_accepted_loss,
             member_id: self.own_id,
             sender: self.sender,
         }
@@ -106,11 +112,11 @@ impl IdentityFilter {
 
     /// Returns whether the log may have sessions of the cluster from which it was restored.
     pub(crate) const fn has_former_sessions(&self) -> bool {
-        self.origin.is_some() && !self.has_met_origin
+        self.origin.is_some() && !self.has_met_origin || self.is_renewing()
     }
 
     /// Ends a restore, once the former sessions are closed.
-    pub(super) fn forget_origin(&mut self, files: &mut IdentityFiles) {
+    pub(super) fn forget_origin(&mut self, files: &mut StoredIdentity) {
         if files.is_idle() && files.claim().confirmed().is_some() {
             files.forget_origin();
             files.store(files.claim(), self.own_id);
@@ -123,9 +129,82 @@ impl IdentityFilter {
         self.claim.confirmed()
     }
 
-    /// Returns the identity of this member's cluster, even if it is not stored yet.
+    /// Returns the identity of this member's cluster, even if it is not stored yet. It has none while a new
+    /// one replaces it.
     pub(crate) fn identity(&self) -> Option<Identity> {
-        self.claim.confirmed().or(self.of_roster).or(self.admitted)
+        let known = self.claim.confirmed().or(self.of_roster).or(self.admitted);
+        known.filter(|_| !self.is_renewing())
+    }
+
+    /// Returns the confirmed identity if it has replaced another.
+    pub(crate) fn successor(&self) -> Option<Identity> {
+        self.confirmed()
+            .filter(|_| self.renewal.succession.is_some())
+    }
+
+    /// Returns whether the identity is being replaced, so that no message may be sent or taken.
+    #[inline]
+    pub(crate) const fn is_renewing(&self) -> bool {
+        self.renewal.step.is_some()
+    }
+
+    /// Notes that this member has won the election of `term`.
+    pub(super) fn on_won(&mut self, term: i64) {
+        self.renewal.on_won(term, self.identity(), self.now_ns);
+    }
+
+    /// Takes another member's announcement of a new identity.
+    pub(super) fn on_new_identity(&mut self, trailer: Option<Trailer>, message: &NewIdentity<'_>) {
+        let own = self.claim.confirmed().or_else(|| self.claim.proposed());
+        let former = Identity::new(message.former.cast_unsigned());
+        // Static members that `accept-members` has dropped stay another cluster.
+        let is_member = self.of_roster.is_some() || message.member_ids == self.member_ids;
+        if let (Some(own), Some(theirs), Some(former), true) = (
+            own.or(self.of_roster),
+            trailer.and_then(|it| it.identity),
+            former,
+            is_member,
+        ) {
+            let term = message.leadership_term_id;
+            (self.renewal).on_announced(own, theirs, Succession { former, term });
+        }
+    }
+
+    /// Advances a renewal, and ends this member's acceptance of a loss once it `is_settled`. `last_term` is the
+    /// last one of its log.
+    pub(super) fn renew(
+        &mut self,
+        files: &mut StoredIdentity,
+        is_settled: bool,
+        last_term: i64,
+        random: impl FnOnce() -> u64,
+    ) {
+        if !self.take_stored(files, self.now_ns) {
+            return;
+        }
+        if let Some((identity, succession)) = self.renewal.take_successor(last_term, random) {
+            let (id, former) = (self.own_id, succession.former);
+            tracing::warn!(
+                "member {id}: cluster {identity} replaces cluster {former}, because a loss has been accepted"
+            );
+            files.succeed(identity, succession, id);
+        } else if is_settled && files.has_accepted_loss() {
+            files.set_accepted_loss(false);
+            files.store(self.claim, self.own_id);
+        }
+        self.renewal.has_accepted_loss = files.has_accepted_loss();
+    }
+
+    /// Returns the announcement of this member's new identity, if one is due.
+    pub(super) fn announce(&mut self) -> Option<Vec<u8>> {
+        let is_due = !self.is_renewing() && std::mem::take(&mut self.renewal.must_announce);
+        let succession = self.renewal.succession.filter(|_| is_due)?;
+        let message = NewIdentity {
+            former: succession.former.get().cast_signed(),
+            leadership_term_id: succession.term,
+            member_ids: &self.member_ids,
+        };
+        Some(message.to_vec())
     }
 
     /// Notes the identity of a roster that has come into force.
@@ -144,12 +223,36 @@ impl IdentityFilter {
         let Some(Trailer {
             identity,
             origin,
+            has_accepted_loss,
             member_id,
             ..
         }) = trailer
         else {
             return true;
         };
+        if self.is_renewing() {
+            return false;
+        }
+        if identity.is_some() && identity == self.renewal.succession.map(|it| it.former) {
+            self.renewal.must_announce = true;
+            return false;
+        }
+        let is_admitted = self.check(member_id, identity, origin, introduction, faults);
+        if is_admitted {
+            (self.renewal).hear(member_id, has_accepted_loss, self.now_ns);
+        }
+        is_admitted
+    }
+
+    /// Compares the identity or the origin in a member's trailer with this member's.
+    fn check(
+        &mut self,
+        member_id: i32,
+        identity: Option<Identity>,
+        origin: Option<Identity>,
+        introduction: Option<&Introduction<'_>>,
+        faults: &mut Faults,
+    ) -> bool {
         let own = self.of_roster.map_or(self.claim, Claim::Confirmed);
         if own.confirmed().is_none() && self.sender.is_some_and(|it| it.is_blank) {
             // A blank node acts only on a roster that names its incarnation (K 9). It must not
@@ -264,6 +367,11 @@ impl IdentityFilter {
         self.is_awaited
     }
 
+    /// Returns whether a renewal has a step to take.
+    pub(super) const fn has_renewal_work(&self) -> bool {
+        self.is_renewing() || self.renewal.must_announce
+    }
+
     /// Returns whether this member has neither proposed nor confirmed an identity.
     pub(super) fn is_blank(&self) -> bool {
         self.claim == Claim::None
@@ -278,7 +386,7 @@ impl IdentityFilter {
     /// disk, so that it may be sent.
     pub(crate) fn advance(
         &mut self,
-        files: &mut IdentityFiles,
+        files: &mut StoredIdentity,
         footing: Footing,
         now_ns: i64,
         random: impl FnOnce() -> u64,
@@ -300,24 +408,32 @@ impl IdentityFilter {
     /// Confirms the identity of this member's roster, if it has one. It needs no agreement.
     pub(super) fn follow_roster(
         &mut self,
-        files: &mut IdentityFiles,
+        files: &mut StoredIdentity,
         identity: Option<Identity>,
         now_ns: i64,
     ) {
-        if self.take_stored(files, now_ns) && identity.is_some() && self.confirmed() != identity {
+        if self.take_stored(files, now_ns)
+            && self.renewal.succession.is_none()
+            && identity.is_some()
+            && self.confirmed() != identity
+        {
             files.store(identity.map_or(Claim::None, Claim::Confirmed), self.own_id);
         }
         self.is_awaited = false;
     }
 
     /// Takes the claim that is on disk. Returns `false` while a write is pending.
-    fn take_stored(&mut self, files: &IdentityFiles, now_ns: i64) -> bool {
+    fn take_stored(&mut self, files: &StoredIdentity, now_ns: i64) -> bool {
         self.now_ns = now_ns;
         if !files.is_idle() {
             return false;
         }
         if files.claim() != self.claim {
             (self.claim, self.origin, self.is_awaited) = (files.claim(), files.origin(), true);
+            self.renewal.on_stored(files.succession());
+            if let Some(identity) = self.successor() {
+                (self.of_roster, self.has_met_origin) = (self.of_roster.and(Some(identity)), false);
+            }
             if let Claim::Confirmed(identity) = self.claim {
                 let own_id = self.own_id;
                 tracing::info!(target: NOTICE, "member {own_id} belongs to cluster {identity}");

@@ -71,6 +71,7 @@ impl Inbox {
             | M::SnapshotRecordings(_)
             | M::JoinCluster(_)
             | M::Introduction(_)
+            | M::NewIdentity(_)
             | M::Hello(_)
             | M::RosterMessage(_)
             | M::Unknown(_) => return,

@@ -16,7 +16,7 @@ use crate::{
 
 needs! {
     struct IntroductionsNeeds;
-    mut: peers, identity_files, rng, outbox;
+    mut: peers, stored_identity, rng, outbox;
     ref: context, now, membership, election, sessions;
 }
 
@@ -35,7 +35,7 @@ impl Create for Introductions {
         needs
             .peers
             .identity
-            .begin(needs.identity_files, needs.now.mono_ns);
+            .begin(needs.stored_identity, needs.now.mono_ns);
         needs.inform_election();
         Self {
             was_settled: false,
@@ -50,7 +50,8 @@ impl Component for Introductions {
 
     #[inline]
     fn due(&self, needs: &IntroductionsNeeds<'_>) -> Due {
-        if self.is_storing || needs.peers.identity.is_awaited() {
+        let filter = &needs.peers.identity;
+        if self.is_storing || filter.is_awaited() || filter.has_renewal_work() {
             Due::Pending
         } else {
             Due::Periodic
@@ -59,27 +60,36 @@ impl Component for Introductions {
 
     fn poll(&mut self, needs: &mut IntroductionsNeeds<'_>) -> Result<usize, ModuleError> {
         needs.inform_election();
-        let (election, now, filter) = (needs.election, *needs.now, &mut needs.peers.identity);
+        let (election, now) = (needs.election, *needs.now);
         let has_role = election.leads() || election.following().is_some();
         let footing = election.common().footing(has_role);
         let is_settled = footing == Footing::Settled;
+        // Mixing in the clock keeps identities distinct even if two processes have the same seed.
+        let mut random = || needs.rng.u64(..) ^ now.epoch_ns.cast_unsigned();
+        let last_term = election.common().term_history().last_term();
+        (needs.peers.identity).renew(needs.stored_identity, is_settled, last_term, &mut random);
+        if let Some(announcement) = needs.peers.identity.announce() {
+            needs.peers.send_bytes(To::All, &announcement)?;
+        }
+        let filter = &mut needs.peers.identity;
+        if filter.is_renewing() {
+            return Ok(0);
+        }
         if filter.has_former_sessions()
             && is_settled
             && let Some(term) = election.common().term_history().last()
             && !needs.sessions.has_opened_before(term.base)
         {
-            filter.forget_origin(needs.identity_files);
+            filter.forget_origin(needs.stored_identity);
         }
         let stored = needs.membership.as_deref().map(Membership::stored);
         if let Some(stored) = stored.filter(|it| it.standing != Standing::Static) {
             let identity = stored.roster().map(|roster| roster.identity);
-            filter.follow_roster(needs.identity_files, identity, now.mono_ns);
-            self.is_storing = !needs.identity_files.is_idle();
+            filter.follow_roster(needs.stored_identity, identity, now.mono_ns);
+            self.is_storing = !needs.stored_identity.is_idle();
             return Ok(0);
         }
-        // Mixing in the clock keeps identities distinct even if two processes have the same seed.
-        let random = || needs.rng.u64(..) ^ now.epoch_ns.cast_unsigned();
-        self.is_storing = !filter.advance(needs.identity_files, footing, now.mono_ns, random);
+        self.is_storing = !filter.advance(needs.stored_identity, footing, now.mono_ns, random);
         if self.is_storing {
             return Ok(0);
         }

@@ -9,6 +9,7 @@ pub(super) mod introductions;
 pub(super) mod link;
 pub(super) mod messages;
 pub(super) mod origins;
+mod renewal;
 pub(super) mod states;
 mod tail_probe;
 
@@ -296,6 +297,9 @@ impl Peers {
             {
                 return;
             }
+            if let Ok(ConsensusMessage::NewIdentity(message)) = &decoded {
+                return self.identity.on_new_identity(trailer, message);
+            }
             if !is_query && !self.identity.admit(trailer, introduction, faults) {
                 return;
             }
@@ -345,6 +349,11 @@ impl Peers {
         Some(image.info().source_identity().to_owned())
     }
 
+    /// Notes that this member has won the election of `term`.
+    pub(crate) fn on_won(&mut self, term: i64) {
+        self.identity.on_won(term);
+    }
+
     /// Takes the oldest queued election message.
     pub(crate) fn next(&mut self) -> Option<FromMember> {
         self.received.pop_front()
@@ -380,6 +389,9 @@ impl Peers {
 
     /// Like `send_message`, for a message that is already encoded.
     pub(super) fn send_bytes(&mut self, to: To, message: &[u8]) -> Result<(), ModuleError> {
+        if self.identity.is_renewing() {
+            return Ok(());
+        }
         let bytes = self.identity.trailer().behind(message, &mut self.framed);
         offer_to(&mut self.peers, to, bytes).map(drop)
     }
@@ -419,6 +431,9 @@ impl Peers {
         message: &protocol::Message,
         endpoint: &str,
     ) -> Result<bool, ModuleError> {
+        if self.identity.is_renewing() {
+            return Ok(false);
+        }
         let Some(length) = encode(message, endpoint, &mut self.buffer) else {
             return Ok(true);
         };

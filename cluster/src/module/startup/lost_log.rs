@@ -7,10 +7,9 @@ use crate::{
     consensus::{
         proposed::TermProposed,
         protocol::{NodeStateEntry, Outcome, Ticket},
-        roster::Past,
     },
     module::{error::ModuleError, faults::Faults, files::ModuleFiles},
-    storage::{file_writer::AsyncFile as _, missing_data::KeptLog, recording_log::layout},
+    storage::{record::KeptLog, recording_log::layout},
 };
 
 /// The request id for all writes here. One is enough, because nothing else writes to the files
@@ -19,7 +18,7 @@ const TICKET: Ticket = Ticket(0);
 
 /// Resets a node to one without a log, which then recovers like any member that has lost data.
 ///
-/// The node keeps its votes, and moves the entries of its recording log to `missing-data.dat`. They would
+/// The node keeps its votes, and moves the entries of its recording log to its member record. They would
 /// let it claim, in an election, a log that it does not have. The recording ids that they name will also be
 /// reused once the archive has a new log.
 #[derive(Debug)]
@@ -76,7 +75,7 @@ impl LogReset {
         &mut self,
         files: &mut ModuleFiles,
     ) -> Option<(TermProposed, NodeStateEntry)> {
-        if self.entry.is_none() && files.missing.writer.is_idle() {
+        if self.entry.is_none() && files.missing.part.is_stored() {
             self.impair(files);
         }
         while let Some((_, outcome)) = files.next_done() {
@@ -171,10 +170,6 @@ pub(super) fn assess(files: &mut ModuleFiles, log: Option<RecordingInfo>) {
         // The positions of the old log mean nothing in the new one.
         None if files.log.is_seeded() => files.missing.clear(),
         None => {
-            // With a roster, a node without its files takes part in nothing anyway (K 9).
-            if files.membership.is_none() && has_had_cluster(files) {
-                files.missing.note(0);
-            }
             if let Some(kept) = files.missing.kept_log() {
                 let generation = kept.generation.saturating_add(1);
                 (files.identity).set_generation(generation.max(files.identity.generation()));
@@ -192,19 +187,6 @@ pub(super) fn assess(files: &mut ModuleFiles, log: Option<RecordingInfo>) {
     }
 }
 
-/// Returns whether an identity file has outlasted the files of a node without a log.
-fn has_had_cluster(files: &ModuleFiles) -> bool {
-    match files.identity.past() {
-        Past::Unknown => false,
-        Past::Kept => files.node_state().is_none(),
-        Past::Lost { record, .. } => {
-            let record = record.display();
-            tracing::warn!("this node has no data, but {record} shows that it has had a cluster");
-            true
-        }
-    }
-}
-
 /// Returns the commit position that `node-state.dat` had at the start.
 fn known_commit(files: &ModuleFiles) -> i64 {
     files.node_state().map_or(0, |(_, entry)| entry.commit)
@@ -218,13 +200,15 @@ mod tests {
 
     use super::*;
     use crate::storage::recording_log::{At, Part, SnapshotSet, layout::NO_SERVICE};
+    use crate::{module::membership::settings::Mode, storage::record::Directories};
 
     /// The snapshots' entries must be dropped with the lost log. Otherwise a later purge would
     /// delete unrelated recordings that reuse their ids.
     #[test]
     fn snapshots_of_an_archive_that_is_gone_are_forgotten_with_its_log() {
         let mut disk = MemoryDisk::default();
-        let mut files = ModuleFiles::open(&mut disk, Path::new("/cluster"), 0).unwrap();
+        let directories = Directories::new(Path::new("/cluster"), None);
+        let mut files = ModuleFiles::open(&mut disk, directories, Mode::Static).unwrap();
         let part = |(recording_id, service_id)| Part {
             service_id,
             recording_id,

@@ -47,7 +47,8 @@ impl Opening<'_> {
         let found = Found::read(disk, self.directories)?;
         let identity_record = self.place.clone().map(|it| IdentityRecord::read(disk, it));
         let recorded = identity_record.as_ref().and_then(IdentityRecord::path);
-        let evidence = (recorded.map(|it| Evidence::File(it.to_owned()))).or(self.evidence.clone());
+        let evidence =
+            (recorded.map(|it| Evidence::File(it.to_owned()))).or_else(|| self.evidence.clone());
         let findings = self.read(disk, &found, evidence.is_some(), cache)?;
 
         let decided = decide(findings.clone(), self.wanted, Incarnation::drawn(random));

@@ -67,7 +67,7 @@ use crate::{
         snapshot::{self, LoadedSnapshot, SnapshotLoader},
         timers::cluster_clock::ClusterClock,
     },
-    storage::recording_log::layout,
+    storage::recording_log::{At, layout},
 };
 
 /// The term length assumed for a log channel that does not specify one.
@@ -458,6 +458,9 @@ impl Starting {
         let (log, loaded) = (recovering.log, restored.as_ref());
         let unusable = first_snapshot::check_beginning(files, log, loaded, restoring, may_copy)?;
         let recording_id = files.log.recording_id();
+        let of_snapshot = |at: &At| files.log.recordings_at(at.log_position);
+        let passed_over = unusable.iter().flat_map(of_snapshot).collect();
+        files.passed_over.set(passed_over);
         self.repair.on_unloadable(&unusable, &mut files.log);
         // Set the commit position counter now, because services appear ready as soon as they have
         // loaded the snapshot.
@@ -533,6 +536,11 @@ impl Starting {
                 .and_then(|log| self.repair.on_log(log, files.may_have_lost_data())),
             seed_term: files.log.seed_term(),
         };
+        // The setting lets a member elect a leader whatever it has lost.
+        let is_whole = recovered.node_state.is_some_and(|(_, it)| !it.impaired);
+        if self.context.bootstrap && (!is_whole || files.missing.position().is_some()) {
+            files.identity.set_accepted_loss(true);
+        }
         let (archive, aeron) = (self.archive.context(), self.aeron.clone());
         let mut sessions = Sessions::new(&self.context, archive, &self.members, aeron);
         sessions.guard(mem::take(&mut self.access_control));
@@ -549,13 +557,15 @@ impl Starting {
         }
         let settings = self.election_settings(&files, &recovering.services)?;
         let start = files.membership.take();
-        let joins_only = start.as_ref().and_then(|(_, settings)| settings.identity);
+        let joins_only = start
+            .as_ref()
+            .and_then(|(_, settings, _)| settings.identity);
         let can_grow = ChannelUri::parse(&self.context.log_channel)?.is_udp();
-        let membership = start.map(|(stored, wanted)| {
+        let membership = start.map(|(stored, wanted, past)| {
             let mut options = Options::new(own.clone(), self.members.clone(), &settings);
             (options.reach, options.can_grow) = (wanted.reach, can_grow);
             options.founder = wanted.founder.filter(|_| joins_only.is_none());
-            options.past = files.identity.past();
+            options.past = past;
             Box::new(Membership::new(options, stored, now.mono_ns))
         });
         let all = Resources {

@@ -42,8 +42,8 @@ needs! {
 impl TaskNeeds<'_> {
     /// Returns whether the archive may be asked to record the log. A kill must not leave a first
     /// recording that no file accounts for.
-    fn may_record(&mut self) -> Result<bool, ModuleError> {
-        Ok(self.recording.id().is_some() || self.store.announce_log()?)
+    fn may_record(&mut self) -> bool {
+        self.recording.id().is_some() || self.store.announce_log()
     }
 }
 

@@ -31,12 +31,12 @@ impl Record {
     /// Returns the recording id once the recording's position counter exists.
     pub(super) fn poll(&self, needs: &mut TaskNeeds<'_>) -> Result<Option<i64>, ModuleError> {
         let stream_id = needs.context.log_stream_id;
-        let is_granted = needs.may_record()?
+        let is_granted = needs.may_record()
             && needs
                 .recording
                 .start(needs.archive, &self.channel, stream_id, self.source)?;
-        let session_id = needs.log.session_id();
-        if is_granted && let Some(id) = needs.recording.attach(needs.aeron.counters(), session_id) {
+        let counters = needs.aeron.counters();
+        if is_granted && let Some(id) = needs.recording.attach_started(needs.archive, counters) {
             return Ok(Some(id));
         }
         if needs.now.mono_ns > self.until_ns {

@@ -81,7 +81,7 @@ impl Replicate {
 
     fn ask(&mut self, needs: &mut TaskNeeds<'_>) -> Result<Option<i64>, ModuleError> {
         if self.origin.is_none()
-            && needs.may_record()?
+            && needs.may_record()
             && let Some(leader) = needs.members.get(self.leader)
         {
             let origin = Origin::of(leader, needs.context, needs.login, needs.archive)?;

@@ -14,6 +14,8 @@ use taranis_transport::{
     uri::{HostPort, keys},
 };
 
+use taranis_runtime::io::OsDisk;
+
 use super::{
     Part, Subject, channels,
     finding::{Finding, Status},
@@ -23,7 +25,7 @@ use super::{
 };
 use crate::{
     node::{NodeError, NodeSettings},
-    storage::roster_file,
+    storage::record,
 };
 
 /// How long a start waits for the names of the other members.
@@ -174,12 +176,8 @@ fn reach(subject: &Subject<'_>, endpoints: &Endpoints) -> Option<Finding> {
         || listener.endpoint != *needed[0]
         || literal(&listener.endpoint).is_some()
         || subject.has(Part::Member)
-            && settings
-                .cluster
-                .context
-                .dir
-                .join(roster_file::FILE_NAME)
-                .exists();
+            && record::read_in(&OsDisk, &settings.cluster.context.dir)
+                .is_ok_and(|it| it.roster.is_some());
     let error = NodeError::system(
         &listener.setting,
         io::Error::new(ErrorKind::AddrNotAvailable, cause),
@@ -276,6 +274,7 @@ mod tests {
     use taranis_runtime::testing::FreshDir;
 
     use super::*;
+    use crate::consensus::roster::{Incarnation, Standing, Stored};
 
     /// The test only asks the kernel whether it has these addresses, and sends nothing.
     #[test]
@@ -298,7 +297,13 @@ mod tests {
                     let dir = fresh.join(has_roster.to_string());
                     fs::create_dir_all(&dir).unwrap();
                     if has_roster {
-                        fs::write(dir.join(roster_file::FILE_NAME), "").unwrap();
+                        let stored = Stored {
+                            incarnation: Incarnation::drawn(1),
+                            standing: Standing::Blank,
+                        };
+                        let directories = record::Directories::new(&dir, None);
+                        record::edit(&mut OsDisk, directories, |it| it.roster = Some(stored))
+                            .unwrap();
                     }
                     let mut settings = NodeSettings::default().with_cluster_dir(&dir);
                     let members = entries.collect::<Vec<_>>().join("|");

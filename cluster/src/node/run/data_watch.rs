@@ -7,6 +7,7 @@ use std::{
     fs, io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
 };
 
 use taranis_archive::{
@@ -22,7 +23,11 @@ use taranis_runtime::{
 };
 
 use super::directory_watch::{FileId, INTERVAL_NS, identity_of};
-use crate::storage::{missing_data::MissingData, node_state, recording_log, roster_file};
+use crate::storage::{
+    node_state,
+    record::{self, Directories},
+    recording_log,
+};
 
 /// The time after which a lost name is checked again. It may be in the middle of a rename, by the node or
 /// by an operator who leaves a link.
@@ -32,7 +37,7 @@ const PERMANENT: [&str; 4] = [
     catalog::layout::FILE_NAME,
     recording_log::layout::FILE_NAME,
     node_state::FILE_NAME,
-    roster_file::FILE_NAME,
+    record::FILE_NAME,
 ];
 
 /// A segment or a permanent file that this process has open.
@@ -154,23 +159,57 @@ impl StoredFiles {
 #[derive(Default)]
 pub(in crate::node) struct DataWatch {
     directories: Vec<StoredFiles>,
-    /// The cluster directory, if the node is a member.
-    member_dir: Option<PathBuf>,
+    has_found_loss: Arc<OnceLock<()>>,
     /// The file that the previous check has found lost.
     suspect: Option<PathBuf>,
     due_ns: Option<i64>,
 }
 
+/// Notes in a member's record that the watch has found a file lost.
+#[derive(Debug)]
+pub(in crate::node) struct LossNote {
+    is_due: Arc<OnceLock<()>>,
+    cluster: PathBuf,
+    archive: Option<PathBuf>,
+}
+
+impl LossNote {
+    /// Call this after the consensus module has closed. This function blocks.
+    pub(super) fn write_if_due(&self) {
+        let directories = Directories::new(&self.cluster, self.archive.as_deref());
+        // A copy in the place of the files lacks the latest votes and entries, and must not be trusted. If
+        // there is none, the next start finds the loss by itself.
+        if self.is_due.get().is_some()
+            && self.cluster.join(node_state::FILE_NAME).exists()
+            && let Err(error) = record::edit(&mut OsDisk, directories, |it| {
+                it.lack.get_or_insert_default().is_accepted = false;
+            })
+        {
+            tracing::warn!("{error}");
+        }
+    }
+}
+
 impl DataWatch {
     /// Watches a directory that this process has locked, and whose files it has opened.
     pub(in crate::node) fn add(&mut self, directory: &Path) {
+        // The start of a member or a backup may have turned the archive's lock into a directory.
+        for files in &mut self.directories {
+            files.lock = identity_of(&files.directory.join(LOCK_FILE_NAME)).ok();
+        }
         self.directories.push(StoredFiles::of(directory));
     }
 
     /// Like [`Self::add`], for the cluster directory of a member.
-    pub(in crate::node) fn add_member(&mut self, directory: &Path) {
+    pub(in crate::node) fn add_member(&mut self, directory: &Path) -> LossNote {
+        let archive = self.directories.last().map(|it| it.directory.clone());
         self.add(directory);
-        self.member_dir = self.directories.last().map(|it| it.directory.clone());
+        let cluster = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
+        LossNote {
+            is_due: self.has_found_loss.clone(),
+            cluster,
+            archive,
+        }
     }
 
     pub(in crate::node) const fn is_empty(&self) -> bool {
@@ -184,14 +223,7 @@ impl DataWatch {
         let Some(path) = lost.filter(|it| before.as_ref() == Some(it)) else {
             return Ok(());
         };
-        // A copy in the place of the files lacks the latest votes and entries, and must not be trusted. If
-        // there is none, the next start finds the loss by itself.
-        if let Some(directory) = &self.member_dir
-            && directory.join(node_state::FILE_NAME).exists()
-            && let Err(error) = MissingData::report(&mut OsDisk, directory)
-        {
-            tracing::warn!("{}", crate::module::ModuleError::from(error));
-        }
+        self.has_found_loss.get_or_init(|| ());
         Err(Fault::stop(format!(
             "{} has been deleted, moved or replaced while it was in use, so what is written to it would \
              be lost. Check archive.dir and cluster.dir and their mounts, and start the node again. \
@@ -257,12 +289,13 @@ mod tests {
             .read(true)
             .open(directory.join(SEGMENT))
             .unwrap();
-        watch.add_member(&directory);
+        let note = watch.add_member(&directory);
         change(&directory, &disk.join("near"), &other.join("far"));
         watch.check().unwrap();
         let error = watch.check().err().map(|it| it.to_string());
-        let missing = MissingData::open(&OsDisk, &directory).unwrap();
-        (error, missing.position().is_some())
+        note.write_if_due();
+        let found = record::read_in(&OsDisk, &directory).unwrap();
+        (error, found.lack.is_some())
     }
 
     #[track_caller]

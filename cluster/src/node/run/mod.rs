@@ -99,6 +99,7 @@ pub struct Running {
     locks: Arc<Vec<DirectoryLock>>,
     _claims: super::checks::shared_driver::DriverClaims,
     clean_stop: Option<crate::storage::node_state::CleanStop>,
+    loss_note: Option<data_watch::LossNote>,
     /// The driver's heartbeat handle, which is passed to the driver conductor's thread.
     driver_heartbeat: Option<DriverHeartbeat>,
     signals: Option<Signals>,
@@ -198,6 +199,7 @@ impl Running {
             locks: Arc::new(builder.locks),
             _claims: builder.claims,
             clean_stop: builder.clean_stop,
+            loss_note: builder.loss_note,
             driver_heartbeat: builder.driver_heartbeat,
             signals: builder.signals,
             placements: builder.placements,
@@ -301,6 +303,9 @@ impl Running {
         let reason = keep_off_cores_during(&reserved, || self.stop_on_request());
         let kind = self.ending.as_ref().map_or(Ending::Failure, |it| it.kind);
         let is_requested = kind != Ending::Failure;
+        self.loss_note
+            .iter()
+            .for_each(data_watch::LossNote::write_if_due);
         if let (Some(stop), true, None) = (&self.clean_stop, is_requested, self.unclean.get()) {
             stop.record(&mut taranis_runtime::io::OsDisk);
         }

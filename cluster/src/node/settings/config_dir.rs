@@ -57,6 +57,35 @@ pub(super) fn expand<'a>(paths: impl Iterator<Item = &'a mut PathBuf>, file: &Pa
     }
 }
 
+/// The start of the line by which a generated settings file differs from those of any other cluster.
+const ID_LINE: &str = "# These settings and their copies have the ID ";
+
+/// Returns that line for a new file.
+pub(crate) fn id_line() -> String {
+    let epoch_ns = taranis_runtime::clock::Now::read().epoch_ns;
+    format!("{ID_LINE}{epoch_ns:x}.\n")
+}
+
+/// What the text of a node's first settings file says about the node's past.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::node) struct FirstFile {
+    /// The same for each copy of the file, and for an edited copy of a generated one.
+    pub(in crate::node) fingerprint: u32,
+    /// Whether release 0.1 has generated it, whose static members have kept no identity record.
+    pub(in crate::node) predates_records: bool,
+}
+
+impl FirstFile {
+    pub(super) fn of(text: &str) -> Self {
+        let id_line = text.lines().find(|it| it.starts_with(ID_LINE));
+        Self {
+            fingerprint: crc32fast::hash(id_line.unwrap_or(text).as_bytes()),
+            predates_records: text
+                .contains("# Relative paths begin in the node's working directory."),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;

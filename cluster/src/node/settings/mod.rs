@@ -82,6 +82,7 @@ pub struct NodeSettings {
     origins: Origins,
     /// The directory of the first settings file.
     pub(super) config_dir: Option<PathBuf>,
+    pub(super) first_file: Option<config_dir::FirstFile>,
     /// The directory that [`Self::with_data_dir`] was given.
     pub(super) data_dir: Option<PathBuf>,
     /// Whether `AERON_THREADING_MODE` is `INVOKER`, which runs as `SHARED`.
@@ -389,9 +390,15 @@ impl NodeSettings {
         };
         sections::take_toml(self, &mut file);
         config_dir::expand(self.paths_mut(), path);
-        (self.config_dir).get_or_insert_with(|| config_dir::directory_of(path));
+        self.note_file(path, text);
         self.origins.take_file(path, &file);
         file.finish()
+    }
+
+    /// Notes a file with settings or properties. The first one says where a member keeps its evidence.
+    pub(crate) fn note_file(&mut self, path: &Path, text: &str) {
+        (self.config_dir).get_or_insert_with(|| config_dir::directory_of(path));
+        (self.first_file).get_or_insert_with(|| config_dir::FirstFile::of(text));
     }
 
     pub(super) fn take_env(

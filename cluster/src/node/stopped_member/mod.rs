@@ -1,7 +1,7 @@
 //! Offline commands that found a cluster, recover one after a loss, or end the use of a roster
 //! (09 §19.4 A and K).
 
-mod roster_files;
+mod edits;
 
 use std::{
     fs, io,
@@ -16,7 +16,7 @@ use taranis_runtime::{
 };
 use taranis_transport::tools::stat::grouped;
 
-use super::stopped_member::roster_files::{Directories, Edit, TO_STATIC, forcing, founding};
+pub(crate) use self::edits::Edit;
 use crate::{
     admin::local::{
         error::{OperatorError, of_file},
@@ -31,11 +31,9 @@ use crate::{
     module::membership::settings::Mode,
     node::{NodeSettings, checks::file_systems::LOST_AND_FOUND, founding::allow_successor},
     storage::{
-        identity_files::{self, IdentityFiles},
-        member_ids,
-        missing_data::{self, MissingData},
         node_state::{self, Format},
-        recording_log, roster_file,
+        record::{self, Found, Record},
+        recording_log,
     },
 };
 
@@ -48,6 +46,23 @@ pub struct StoppedMember<'a> {
     own: &'a Member,
     directories: Directories<'a>,
     _locks: Vec<DirectoryLock>,
+}
+
+/// The cluster directory and the archive directory of a node.
+#[derive(Clone, Copy, Debug)]
+struct Directories<'a> {
+    cluster: &'a Path,
+    archive: &'a Path,
+}
+
+impl<'a> Directories<'a> {
+    const fn of_record(self) -> record::Directories<'a> {
+        record::Directories::both(self.cluster, self.archive)
+    }
+
+    fn read(self) -> Result<Record, OperatorError> {
+        Ok(Found::read(&OsDisk, self.of_record())?.record)
+    }
 }
 
 const NO_DATA: &str = "the file is missing, so this directory has no member's data. Check cluster.dir, \
@@ -132,55 +147,95 @@ impl<'a> StoppedMember<'a> {
         let incarnation = draw()?;
         let roster = Roster::founded(this.own.clone(), incarnation, this.members.others(id));
         let identity = roster.identity;
-        this.write(&[founding(roster, incarnation)])?;
+        this.write(&Edit::Found(roster, incarnation))?;
         Ok(allow_successor(settings, this.members, identity))
     }
 
     /// Lets a member that lacks data elect a leader without that data, and returns a description. That
-    /// holds until the member has next followed or been a leader.
+    /// holds until the member has next followed or been a leader. If it takes part in an election meanwhile, the
+    /// cluster gets a new identity.
     ///
     /// # Errors
     /// [`OperatorError::Refused`] if the member has not found data missing, or has lost its roster,
     /// and otherwise as [`Self::hold`].
     pub fn accept_loss(settings: &'a NodeSettings) -> Result<String, OperatorError> {
         let this = Self::hold(settings)?;
-        let (id, dir) = (this.own.id, this.directories.cluster);
-        if Stored::read(&OsDisk, dir)?.is_some_and(|it| it.standing == Standing::Blank) {
+        let (id, record) = (this.own.id, this.directories.read()?);
+        if record
+            .roster
+            .is_some_and(|it| it.standing == Standing::Blank)
+        {
             return Err(refused(format!(
                 "member {id} has no roster, so it votes in no election. If a member still has data, \
                  run `taranis cluster force` there. Otherwise restore a backup, or found a new cluster"
             )));
         }
         // An acceptance in advance would cover the next mistake.
-        if !MissingData::open(&OsDisk, dir)?.is_noted() {
+        if record.lack.is_none() {
             return Err(refused(format!(
                 "member {id} has not found any data missing, so there is no loss to accept. If it \
                  does not serve after a start, its log says why"
             )));
         }
-        this.write(&[Edit::AcceptLoss])?;
+        this.write(&Edit::AcceptLoss)?;
         Ok(format!(
             "member {id} goes on without the data that it lacks"
         ))
     }
 
     /// Lets a static member start on its data with the ids that `cluster.members` has now. Returns a
-    /// description.
+    /// description. If that drops a majority of the former members, it `accepts_loss` or fails, and the cluster
+    /// gets a new identity.
     ///
     /// # Errors
-    /// [`OperatorError::Refused`] if the member has a roster, and [`OperatorError::File`] if its files
-    /// cannot be read or written.
-    pub fn accept_members(self) -> Result<String, OperatorError> {
-        let (id, dir) = (self.own.id, self.directories.cluster);
-        if Stored::read(&OsDisk, dir)?.is_some_and(|it| it.standing != Standing::Static) {
+    /// [`OperatorError::Refused`] if the member has a roster or the loss is not accepted, and
+    /// [`OperatorError::File`] if its files cannot be read or written.
+    pub fn accept_members(self, accepts_loss: bool) -> Result<String, OperatorError> {
+        let (id, record) = (self.own.id, self.directories.read()?);
+        if record
+            .roster
+            .is_some_and(|it| it.standing != Standing::Static)
+        {
             return Err(refused(format!(
                 "member {id} has a roster; expected static members. A roster changes while its \
                  cluster runs; see `taranis cluster --help`"
             )));
         }
-        self.write(&[Edit::MemberIds(Some(self.members.clone()))])?;
-        let ids = member_ids::text_of(self.members);
-        Ok(format!("member {id} belongs to the members {ids}"))
+        let (ids, former) = (
+            self.members.id_text(),
+            record.member_ids.unwrap_or_default(),
+        );
+        let former = Vec::from_iter(former.split_terminator(','));
+        let is_dropped = |id: &&&str| !ids.split(',').any(|it| it == **id);
+        let dropped = Vec::from_iter(former.iter().filter(is_dropped).copied());
+        let mut done = format!("member {id} belongs to the members {ids}");
+        if dropped.len() > former.len() / 2 {
+            if !accepts_loss {
+                return Err(refused(format!(
+                    "nothing was changed, because the members {} are a majority of the former ones. They \
+                     may have answered requests that the others lack, and can go on as a cluster of their \
+                     own. Make sure that they never run again, and then add --accept-loss",
+                    dropped.join(",")
+                )));
+            }
+            self.write(&Edit::Renew)?;
+            done += ", which become a new cluster";
+        }
+        self.write(&Edit::AcceptMembers(ids))?;
+        Ok(done)
+    }
+
+    /// Makes a member distrust its directories, which have been put back from a copy or an image. Returns a
+    /// description. The member then votes in no election before it has caught up with a leader.
+    ///
+    /// # Errors
+    /// [`OperatorError::File`] if its files cannot be read or written.
+    pub fn rejoin(self) -> Result<String, OperatorError> {
+        self.write(&Edit::Rejoin)?;
+        let id = self.own.id;
+        Ok(format!(
+            "member {id} votes again once it has caught up with a leader"
+        ))
     }
 
     /// Describes what [`Self::force`] would keep and lose, in several lines.
@@ -191,7 +246,7 @@ impl<'a> StoppedMember<'a> {
     pub fn describe_force(&self) -> Result<String, OperatorError> {
         check_settings(self.settings)?;
         let Directories { cluster, archive } = self.directories;
-        let claim = IdentityFiles::open(&OsDisk, cluster, Some(archive))?.claim();
+        let claim = self.directories.read()?.ownership.claim;
         let plan = Plan::read(
             cluster,
             archive,
@@ -255,7 +310,7 @@ impl<'a> StoppedMember<'a> {
     pub fn force(self) -> Result<String, OperatorError> {
         self.describe_force()?;
         let incarnation = draw()?;
-        self.write(&forcing(self.own, incarnation))?;
+        self.write(&Edit::Force(self.own.clone(), incarnation))?;
         let (id, identity) = (self.own.id, identity::Identity::drawn(incarnation.get()));
         Ok(format!(
             "member {id} is the only member of cluster {identity}"
@@ -272,7 +327,7 @@ impl<'a> StoppedMember<'a> {
         let (id, dir) = (self.own.id, self.directories.cluster);
         let state = node_state::inspect(&OsDisk, dir).map_err(of_file(dir))?;
         let was_static = state.is_none_or(|(format, _)| format == Format::Static);
-        let stored = Stored::read(&OsDisk, dir)?;
+        let stored = self.directories.read()?.roster;
         match stored.as_ref().map(|it| (&it.standing, it.incarnation)) {
             None if was_static => return Ok(format!("member {id} is static already")),
             Some((Standing::Static, _)) => {}
@@ -287,10 +342,7 @@ impl<'a> StoppedMember<'a> {
                 )));
             }
         }
-        self.write(&TO_STATIC)?;
-        // Removing a file does not sync its directory.
-        let opened = fs::OpenOptions::new().read(true).open(dir);
-        opened.and_then(|it| it.sync_all()).map_err(of_file(dir))?;
+        self.write(&Edit::MakeStatic)?;
         Ok(format!("member {id} is static"))
     }
 
@@ -317,10 +369,8 @@ impl<'a> StoppedMember<'a> {
         )))
     }
 
-    fn write(&self, edits: &[Edit]) -> Result<(), OperatorError> {
-        edits
-            .iter()
-            .try_for_each(|edit| edit.write(&mut OsDisk, self.directories))?;
+    fn write(&self, edit: &Edit) -> Result<(), OperatorError> {
+        edit.write(&mut OsDisk, self.directories.of_record())?;
         keep_owner(self.directories.cluster)?;
         keep_owner(self.directories.archive)
     }
@@ -359,12 +409,13 @@ fn check_settings(settings: &NodeSettings) -> Result<(), OperatorError> {
 
 /// Returns whether a node has run in its directories, but has neither a cluster nor any data.
 fn has_never_joined(settings: &NodeSettings) -> bool {
-    let Directories { cluster, archive } = directories_of(settings);
-    let is_blank = |stored: Stored| stored.standing == Standing::Blank;
-    let has_no_identity = |directory| identity_files::stored_in(&OsDisk, directory).is_none();
+    let directories @ Directories { cluster, archive } = directories_of(settings);
+    let is_blank = |record: Record| {
+        (record.roster).is_some_and(|it| it.standing == Standing::Blank)
+            && record.ownership.claim.confirmed().is_none()
+    };
     let services = settings.cluster.context.service_count;
-    Stored::read(&OsDisk, cluster).is_ok_and(|it| it.is_some_and(is_blank))
-        && [cluster, archive].into_iter().all(has_no_identity)
+    directories.read().is_ok_and(is_blank)
         && Plan::read(cluster, archive, services).is_ok_and(|plan| !plan.has_data())
 }
 
@@ -374,13 +425,12 @@ fn check_empty(directory: &Path, both: Directories<'_>) -> Result<(), OperatorEr
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         listed => listed.map_err(of_file(directory))?,
     };
-    let interrupted = format!("{}.new", roster_file::FILE_NAME);
+    let interrupted = format!("{}.new", record::FILE_NAME);
     for entry in entries {
         let entry = entry.map_err(of_file(directory))?;
         let (name, path) = (entry.file_name(), entry.path());
-        let is_harmless = [LOCK_FILE_NAME, LOST_AND_FOUND, &interrupted]
-            .iter()
-            .any(|it| name == *it);
+        let is_harmless = [LOST_AND_FOUND, &interrupted].iter().any(|it| name == *it)
+            || name.to_string_lossy().starts_with(LOCK_FILE_NAME);
         // One of the two directories may lie inside the other.
         if !is_harmless && !both.cluster.starts_with(&path) && !both.archive.starts_with(&path) {
             return Err(refused(format!(
@@ -398,15 +448,12 @@ fn check_empty(directory: &Path, both: Directories<'_>) -> Result<(), OperatorEr
 /// still write them after root has run a command.
 fn keep_owner(directory: &Path) -> Result<(), OperatorError> {
     let owner = fs::metadata(directory).map_err(of_file(directory))?;
-    for name in [
-        LOCK_FILE_NAME,
-        roster_file::FILE_NAME,
-        identity_files::FILE_NAME,
-        member_ids::FILE_NAME,
-        missing_data::FILE_NAME,
-        node_state::FILE_NAME,
-    ] {
-        let path = directory.join(name);
+    let nested = fs::read_dir(directory.join(LOCK_FILE_NAME))
+        .into_iter()
+        .flatten();
+    let names = [LOCK_FILE_NAME, record::FILE_NAME, node_state::FILE_NAME];
+    let paths = names.into_iter().map(|name| directory.join(name));
+    for path in paths.chain(nested.flatten().map(|it| it.path())) {
         if owner.uid() != 0 && fs::symlink_metadata(&path).is_ok_and(|it| it.uid() == 0) {
             lchown(&path, Some(owner.uid()), Some(owner.gid())).map_err(of_file(&path))?;
         }

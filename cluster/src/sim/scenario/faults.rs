@@ -18,6 +18,7 @@ use super::{
     nodes::{Disk, NEW_VERSION, Nodes},
     settings::disk_faults,
 };
+use crate::sim::cluster::edit_record;
 use crate::{
     module::activation_toggle,
     sim::{
@@ -25,7 +26,6 @@ use crate::{
         coverage::Branch,
         plan::{Fault, Feature, Kind, Target},
     },
-    storage::member_ids,
 };
 
 const MS: u64 = 1_000_000;
@@ -358,9 +358,10 @@ fn proceed(scenario: &mut Scenario<'_>, active: &mut Active, is_over: bool) -> b
             }
             if *terms == 0 {
                 // Otherwise the ids would give the disk away, and the run would not test the identity.
-                let path = files::path_of("cluster", member_ids::FILE_NAME);
                 let host = nodes.cluster.host(node);
-                let _ = nodes.cluster.simulation.remove_file(host, &path);
+                edit_record(&mut nodes.cluster.simulation, host, |it| {
+                    it.member_ids = None
+                });
                 nodes.apply(node, SimAction::WriteBack);
                 nodes.all[node].disk = Disk::Foreign;
                 (active.state, active.began_ns) = (State::None, now_ns);

@@ -28,9 +28,8 @@ use crate::{
         plan::{Feature, Kind},
     },
     storage::{
-        identity_files, node_state,
+        node_state,
         recording_log::layout::{self, NO_SERVICE},
-        roster_file,
     },
 };
 
@@ -169,8 +168,7 @@ pub(super) fn paths(cluster: &SimCluster, node: usize) -> Vec<PathBuf> {
 
 /// Returns whether a node has confirmed the identity of its cluster.
 pub(super) fn has_identity(cluster: &SimCluster, node: usize) -> bool {
-    let file = read_in(cluster, node, "cluster", identity_files::FILE_NAME);
-    file.is_some_and(|it| String::from_utf8_lossy(&it).contains("state=confirmed"))
+    (cluster.record_on(node)).is_some_and(|it| it.ownership.claim.confirmed().is_some())
 }
 
 /// Returns whether a member has recorded its cluster outside its directories.
@@ -418,7 +416,7 @@ pub(super) fn harm_file(
     rng: &mut Rng,
 ) -> Option<Copies> {
     // The manual says that a member cannot tell an older version of these from the current one.
-    let mut undetected = vec![roster_file::FILE_NAME, layout::FILE_NAME];
+    let mut undetected = vec![layout::FILE_NAME];
     let has_copy = scenario.plan.shape.sync_level > 0 || scenario.plan.has(Feature::Roster);
     undetected.extend((!has_copy).then_some(node_state::FILE_NAME));
     let last = segments_of(scenario, voter, Stream::Log)

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     sim::plan::{Fault, Feature, Kind, Plan, Target},
-    storage::recording_log::layout,
+    storage::{record, recording_log::layout},
 };
 
 /// The longest time that a node takes to notice that its files have lost their names, and to exit.
@@ -25,6 +25,8 @@ enum Part {
     Directory(&'static str),
     File(PathBuf),
     Extension(&'static str),
+    /// Both copies of the member record.
+    Records,
 }
 
 pub(super) struct Mistake {
@@ -40,6 +42,8 @@ struct Victim {
     saved: Copies,
     /// Whether it has worked again without them. The operator then does not put them back.
     has_gone_on: bool,
+    /// The number of its starts when its files vanished, if it is yet to notice that.
+    starts: Option<usize>,
 }
 
 impl Part {
@@ -48,7 +52,11 @@ impl Part {
             0 | 1 => Self::Both,
             2 | 3 => Self::Directory("archive"),
             4 => Self::Directory("cluster"),
-            5 => Self::Extension(rng.choice(["rec", "sum", "txt"])?),
+            5 => rng.choice([
+                Self::Extension("rec"),
+                Self::Extension("sum"),
+                Self::Records,
+            ])?,
             _ => Self::File(rng.choice(paths())?),
         })
     }
@@ -58,6 +66,7 @@ impl Part {
             Self::Both => true,
             Self::Directory(name) => path.starts_with(files::path_of(name, "")),
             Self::File(own) => path == own,
+            Self::Records => path.ends_with(record::FILE_NAME),
             Self::Extension(extension) => path.extension().is_some_and(|it| it == *extension),
         }
     }
@@ -95,7 +104,7 @@ fn draw_victims(plan: &Plan, rng: &mut Rng) -> Option<usize> {
     rng.choice([1, plan.majority(), plan.shape.voters, plan.shape.voters])
 }
 
-/// Returns whether a fault removes every identity file of members that may be static. That is how an
+/// Returns whether a fault removes every member record of members that may be static. That is how an
 /// operator gives them a new identity, which the clients must then accept.
 pub(super) fn renews_identity(plan: &Plan) -> bool {
     let removes_all = |fault: &Fault| {
@@ -103,7 +112,7 @@ pub(super) fn renews_identity(plan: &Plan) -> bool {
         fault.kind == Kind::MissingFiles
             && fault.target != Target::Node(plan.backup())
             && draw_victims(plan, &mut rng) == Some(plan.shape.voters)
-            && matches!(Part::draw(Vec::new, &mut rng), Some(Part::Extension("txt")))
+            && matches!(Part::draw(Vec::new, &mut rng), Some(Part::Records))
             && !rng.bool()
     };
     !plan.has(Feature::Roster) && plan.faults.iter().any(removes_all)
@@ -152,6 +161,7 @@ impl Mistake {
                 node,
                 saved,
                 has_gone_on: false,
+                starts: (kind == Kind::VanishingFiles).then_some(nodes.all[node].starts),
             }
         };
         let victims = (0..count).map(victim).collect();
@@ -175,12 +185,13 @@ impl Mistake {
     pub(super) fn proceed(&mut self, scenario: &mut Scenario<'_>, kind: Kind) {
         let (nodes, backup) = (&mut scenario.nodes, scenario.plan.backup());
         let is_due = (self.restart_ns.take_if(|it| nodes.cluster.now_ns() >= *it)).is_some();
-        for victim in self
-            .victims
-            .iter_mut()
-            .filter(|_| self.restart_ns.is_none())
-        {
+        for victim in &mut self.victims {
             let node = victim.node;
+            // Another fault may restart it first.
+            let has_restarted = victim.starts.is_some_and(|it| it < nodes.all[node].starts);
+            if self.restart_ns.is_some() && !has_restarted {
+                continue;
+            }
             if is_due && kind == Kind::OlderFiles {
                 victim.saved = self
                     .part
@@ -203,13 +214,14 @@ impl Mistake {
         let (part, nodes, plan) = (self.part, &mut scenario.nodes, scenario.plan);
         let hits_all = self.victims.len() == plan.shape.voters;
         let is_renewed = renews_identity(plan)
-            && matches!(part, Part::Extension("txt"))
+            && matches!(part, Part::Records)
             && hits_all
             && self.victims.iter().all(|it| it.has_gone_on);
         for Victim {
             node,
             saved,
             has_gone_on,
+            ..
         } in self.victims
         {
             tracing::warn!("node{node} has gone on without its files: {has_gone_on}");

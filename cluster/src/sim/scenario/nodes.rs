@@ -67,6 +67,8 @@ pub(super) struct Node {
     pub(super) may_exit_until_ns: u64,
     /// The files that the node may refuse by name. It then gets a new disk.
     pub(super) damaged_files: Vec<String>,
+    /// The number of its processes so far.
+    pub(super) starts: usize,
     /// What the next process starts with.
     pub(super) highest_version: u16,
     pub(super) is_turned_on: bool,
@@ -136,6 +138,7 @@ impl<'p> Nodes<'p> {
                 life: Life::Down(0),
                 may_exit_until_ns: 0,
                 damaged_files: Vec::new(),
+                starts: 0,
                 highest_version: 1,
                 is_turned_on: false,
                 disk: Disk::Own,
@@ -343,6 +346,7 @@ impl<'p> Nodes<'p> {
         };
         self.fit_network(&mut settings);
         self.all[node].life = Life::Up;
+        self.all[node].starts += 1;
         let simulation = &mut self.cluster.simulation;
         let machine = &mut self.cluster.machines[node];
         if is_backup {

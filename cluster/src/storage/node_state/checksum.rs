@@ -11,7 +11,7 @@ use super::{
     CACHE_AT, CANDIDATE_AT, FILE_NAME, FOOTER_AT, Format, HEADER_LENGTH, ID_LENGTH, LENGTH, decode,
     i32_at, i64_at,
 };
-use crate::storage::{damage, roster_file, whole_file};
+use crate::storage::{damage, record};
 
 pub(super) const SECTOR: usize = 512;
 const VERSION: Range<usize> = 0..4;
@@ -77,7 +77,7 @@ pub(super) fn check(disk: &dyn Disk, directory: &Path, file: &[u8]) -> Finding {
         copy[CANDIDATE].copy_from_slice(&entries[CANDIDATE]);
     }
     // The tools of an older release change only the version when they add or remove a roster.
-    let format = match whole_file::read(disk, &directory.join(roster_file::FILE_NAME)) {
+    let format = match record::read_in(disk, directory).map(|it| it.roster) {
         Ok(None) => Format::Static,
         _ => Format::Roster,
     };
@@ -91,20 +91,28 @@ pub(super) fn check(disk: &dyn Disk, directory: &Path, file: &[u8]) -> Finding {
     }
 }
 
-/// Repairs a damaged file, or moves it aside if its votes are unknown. Returns whether Aeron or an
-/// older release has written it last. This function blocks.
-pub(crate) fn repair(disk: &mut dyn Disk, directory: &Path) -> io::Result<bool> {
-    let path = directory.join(FILE_NAME);
-    let Some(mut file) = damage::read(disk, &path)? else {
-        return Ok(false);
+/// Reads the file, or at least its first sector. Also returns whether the rest is missing or unreadable.
+pub(super) fn read_sector(disk: &dyn Disk, path: &Path) -> io::Result<Option<(Vec<u8>, bool)>> {
+    let Some(mut file) = damage::read(disk, path)? else {
+        return Ok(None);
     };
     let is_incomplete = file.len() < LENGTH;
     if file.is_empty() {
         // An unreadable sector is most likely one of the unused ones.
         file.resize(SECTOR, 0);
-        let length = disk.read_at(&path, 0, &mut file).unwrap_or(0);
+        let length = disk.read_at(path, 0, &mut file).unwrap_or(0);
         file.truncate(length);
     }
+    Ok(Some((file, is_incomplete)))
+}
+
+/// Repairs a damaged file, or moves it aside if its votes are unknown. Returns whether Aeron or an
+/// older release has written it last. This function blocks.
+pub(crate) fn repair(disk: &mut dyn Disk, directory: &Path) -> io::Result<bool> {
+    let path = directory.join(FILE_NAME);
+    let Some((file, is_incomplete)) = read_sector(disk, &path)? else {
+        return Ok(false);
+    };
     let finding = check(disk, directory, &file);
     let has_other_writer = finding == Finding::OtherWriter;
     let mut original = match finding {

@@ -6,9 +6,10 @@ use super::{
     checksum::{Finding, check},
     *,
 };
+use crate::consensus::roster::{Incarnation, Standing, Stored};
 use crate::storage::{
     damage_tests::{FailingDisk, destroyed, directory, disk_with, flipped, get},
-    roster_file,
+    record::{self, Directories},
 };
 
 fn sector() -> Vec<u8> {
@@ -27,7 +28,7 @@ fn finding(file: &[u8]) -> Finding {
 
 fn term_at_start(disk: &mut dyn Disk) -> Option<i64> {
     repair(disk, directory()).unwrap();
-    let state = NodeState::open(disk, directory(), Durability::OnDisk, PageCache::UNNAMED);
+    let state = NodeState::open_at(disk, directory(), Durability::OnDisk, PageCache::UNNAMED);
     Some(state.unwrap().recovered()?.0.candidate_term())
 }
 
@@ -56,7 +57,13 @@ fn changes_by_aeron_and_older_releases_are_no_damage() {
     for file in [sample_of_java(3), sample(3), vote(10), entry] {
         assert_eq!(finding(&file), Finding::OtherWriter);
     }
-    let with_roster = disk_with(roster_file::FILE_NAME, &[]);
+    let (mut with_roster, directories) =
+        (disk_with("other", &[]), Directories::new(directory(), None));
+    let stored = Stored {
+        incarnation: Incarnation::drawn(1),
+        standing: Standing::Static,
+    };
+    record::edit(&mut with_roster, directories, |it| it.roster = Some(stored)).unwrap();
     assert_eq!(
         check(&with_roster, directory(), &changed(2, &[1])),
         Finding::OtherWriter

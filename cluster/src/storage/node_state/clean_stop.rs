@@ -1,15 +1,13 @@
-//! The file `clean-stop.dat`, which states that a member's votes and log were on disk when it
-//! stopped (09 §19.4 D). The member then trusts them whatever has happened to the page cache.
+//! The note in the member record that a member's votes and log were on disk when it stopped (09 §19.4 D).
+//! The member then trusts them whatever has happened to the page cache.
 //!
 //! ```text
-//!   version (u32), modification time of recording.log (u128)
-//!   per file in `CleanStop::files`, and for the mark file: CRC-32 (u32)
+//!   modification time of recording.log (two words)
+//!   per file in `CleanStop::files`, and for the mark file: CRC-32
 //! ```
 //!
-//! Each start destroys the record durably before the member changes anything. Aeron and older
-//! releases ignore it, so it also describes the files that they would change, and is valid only
-//! while these are the same. An older release may lose all of its changes in a power failure, but
-//! it writes `recording.log` again and syncs it at every start, which changes that file's time.
+//! Each start removes the note durably before the member changes anything. Aeron ignores it, so it also
+//! describes the files that Aeron would change, and is valid only while these are the same.
 
 use std::{
     io,
@@ -28,13 +26,13 @@ use crate::{
     consensus::protocol::NodeStateEntry,
     storage::{
         damage,
+        error::StorageError,
+        record::{self, Directories},
         recording_log::layout,
-        whole_file::{read, read_existing, replace_at},
+        whole_file::{read, read_existing},
     },
 };
 
-const FILE_NAME: &str = "clean-stop.dat";
-const VERSION: u32 = 1;
 /// The error for a file that can only be mapped, such as a simulated mark file.
 const ENODEV: i32 = 19;
 
@@ -58,6 +56,8 @@ pub(crate) enum NotClean {
     WriteBack,
     #[error(transparent)]
     Io(#[from] io::Error),
+    #[error("the member record cannot be written: {0}")]
+    Record(#[from] StorageError),
 }
 
 /// The directories of a member whose archive runs in the same process.
@@ -77,41 +77,27 @@ impl CleanStop {
         })
     }
 
-    /// Reads the record at startup and destroys it durably, whether it is valid or not. After an error
-    /// that says nothing about the files, such as a missing permission or `EMFILE`, it stays for the
-    /// next start.
-    pub(crate) fn take(
-        disk: &mut dyn Disk,
-        cluster: &Path,
-        archive: Option<&Path>,
+    /// Compares the note in a starting member's record with its files. This function blocks.
+    ///
+    /// # Errors
+    /// An error that says nothing about the files, such as a missing permission or `EMFILE`.
+    pub(crate) fn judge(
+        disk: &dyn Disk,
+        directories: Directories<'_>,
+        noted: &[i64],
     ) -> io::Result<LastStop> {
-        let path = cluster.join(FILE_NAME);
-        let Some(found) = damage::read(disk, &path)? else {
+        if noted.is_empty() {
             return Ok(LastStop::Unknown);
-        };
-        let expected = match Self::of(cluster, archive).map(|this| this.encode(disk)) {
+        }
+        let this = Self::of(directories.cluster, directories.archive);
+        match this.map(|it| it.fingerprint(disk)) {
+            Some(Ok(found)) if found == noted => return Ok(LastStop::Clean),
             Some(Err(error)) if !damage::is_unreadable(&error) => return Err(error),
-            expected => expected,
-        };
-        let is_valid = expected.and_then(Result::ok).as_ref() == Some(&found);
-        if !is_valid {
-            let path = path.display();
-            tracing::warn!("{path} is ignored: it is damaged, or the member's files have changed");
+            _ => {}
         }
-        // A removal alone is not durable.
-        if found.is_empty() {
-            // An unreadable sector cannot be overwritten in part.
-            replace_at(disk, &path, &[])?;
-        } else {
-            disk.write_at(&path, 0, &vec![0; found.len()])?;
-            disk.sync(&path)?;
-        }
-        disk.remove(&path)?;
-        Ok(if is_valid {
-            LastStop::Clean
-        } else {
-            LastStop::Unknown
-        })
+        let directory = directories.cluster.display();
+        tracing::warn!("{directory}: the member's files have changed since its clean stop");
+        Ok(LastStop::Unknown)
     }
 
     /// Records a clean stop if that is possible, and otherwise logs why not. Call it after all
@@ -149,7 +135,7 @@ impl CleanStop {
         if cache != cache_of(&state) {
             return Err(NotClean::WriteBack);
         }
-        // From now on only the record vouches for the member, because another program may run next.
+        // From now on only the note vouches for the member, because another program may run next.
         let unflagged = with_sync_flag(&state, Durability::Taken, None);
         disk.write_at(node_state, 0, &unflagged)?;
         for path in &files {
@@ -162,10 +148,13 @@ impl CleanStop {
                 return Err(error.into());
             }
         }
-        // If the mark file is lost, the record merely does not count.
+        // If the mark file is lost, the note merely does not count.
         let _ = disk.sync(&self.mark());
-        let record = self.encode(disk)?;
-        Ok(disk.create(&self.cluster.join(FILE_NAME), &record, record.len() as u64)?)
+        let fingerprint = self.fingerprint(disk)?;
+        let directories = Directories::both(&self.cluster, &self.archive);
+        Ok(record::edit(disk, directories, |it| {
+            it.clean_stop = fingerprint
+        })?)
     }
 
     /// Returns the files that hold the votes and describe the log.
@@ -182,19 +171,18 @@ impl CleanStop {
         self.cluster.join("cluster-mark.dat")
     }
 
-    /// Returns the record that is valid for the files as they are now.
-    fn encode(&self, disk: &dyn Disk) -> io::Result<Vec<u8>> {
+    /// Returns the note that is valid for the files as they are now.
+    fn fingerprint(&self, disk: &dyn Disk) -> io::Result<Vec<i64>> {
         let modified_ns = disk.modified_ns(&self.cluster.join(layout::FILE_NAME));
-        let modified_ns = default_if_lost(modified_ns)?;
-        let mut record = VERSION.to_le_bytes().to_vec();
-        record.extend(modified_ns.unwrap_or_default().to_le_bytes());
+        let modified_ns = default_if_lost(modified_ns)?.unwrap_or_default();
+        let mut words = damage::decode_words(&modified_ns.to_le_bytes());
         for path in self.files() {
             let bytes = read(disk, &path)?.unwrap_or_default();
-            record.extend(crc32fast::hash(&bytes).to_le_bytes());
+            words.push(crc32fast::hash(&bytes).into());
         }
         let mark = default_if_lost(read_existing(disk, &self.mark()))?;
-        record.extend(crc32fast::hash(&mark).to_le_bytes());
-        Ok(record)
+        words.push(crc32fast::hash(&mark).into());
+        Ok(words)
     }
 }
 
@@ -211,44 +199,31 @@ fn default_if_lost<T: Default>(result: io::Result<T>) -> io::Result<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::damage_tests::{FailingDisk, damaged, directory, disk_with};
+    use crate::storage::damage_tests::{FailingDisk, directory, disk_with};
 
     #[test]
-    fn a_damaged_record_does_not_count() {
-        let (cluster, archive) = (directory(), Some(directory()));
-        let take = |file: &[u8]| CleanStop::take(&mut disk_with(FILE_NAME, file), cluster, archive);
-        let clean_stop = CleanStop::of(cluster, archive).unwrap();
-        let record = clean_stop.encode(&disk_with(FILE_NAME, &[])).unwrap();
-        assert_eq!(take(&record).unwrap(), LastStop::Clean);
-        assert!(damaged(&record).all(|it| take(&it).unwrap() == LastStop::Unknown));
-    }
-
-    #[test]
-    fn the_record_survives_an_error_that_says_nothing_about_a_file() {
+    fn an_unreadable_file_ends_the_trust_and_any_other_error_ends_the_start() {
         let [eio, enomem, eacces, emfile, estale] = [5, 12, 13, 24, 116];
-        let (cluster, archive) = (directory(), Some(directory()));
-        let clean_stop = CleanStop::of(cluster, archive).unwrap();
+        let directories = Directories::both(directory(), directory());
+        let clean_stop = CleanStop::of(directory(), Some(directory())).unwrap();
         let files = [&clean_stop.files()[..], &[clean_stop.mark()]].concat();
-        let own = cluster.join(FILE_NAME);
-        for path in files.iter().chain([&own]) {
+        for path in &files {
             for errno in [eio, enomem, eacces, emfile, estale] {
                 let mut disk = disk_with("other", &[]);
                 for file in &files {
                     disk.create(file, b"data", 0).unwrap();
                 }
-                let record = clean_stop.encode(&disk).unwrap();
-                disk.create(&own, &record, 0).unwrap();
+                let noted = clean_stop.fingerprint(&disk).unwrap();
+                let sound = CleanStop::judge(&disk, directories, &noted).unwrap();
                 let name = path.file_name().unwrap().to_str().unwrap();
-                let mut failing = FailingDisk::unreadable(disk, name, 0).with_errno(errno);
-                let first = CleanStop::take(&mut failing, cluster, archive);
-                let second = CleanStop::take(&mut failing.disk, cluster, archive).unwrap();
-                let expected = if errno == eio {
-                    (Ok(LastStop::Unknown), LastStop::Unknown)
-                } else {
-                    (Err(Some(errno)), LastStop::Clean)
-                };
-                let first = first.map_err(|error| error.raw_os_error());
-                assert_eq!((first, second), expected, "{name}");
+                let failing = FailingDisk::unreadable(disk, name, 0).with_errno(errno);
+                let judged = CleanStop::judge(&failing, directories, &noted);
+                let expected = (errno == eio).then_some(LastStop::Unknown);
+                assert_eq!(
+                    (sound, judged.map_err(|error| error.raw_os_error())),
+                    (LastStop::Clean, expected.ok_or(Some(errno))),
+                    "{name}"
+                );
             }
         }
     }

@@ -21,7 +21,7 @@ const INTENT: NodeStateEntry = NodeStateEntry {
 type RecoveredState = Option<(i64, NodeStateEntry)>;
 
 fn open(disk: &MemoryDisk) -> NodeState {
-    NodeState::open(
+    NodeState::open_at(
         &mut disk.clone(),
         Path::new(DIRECTORY),
         Durability::OnDisk,
@@ -134,7 +134,7 @@ fn a_crash_in_the_first_write_leaves_no_file_or_one_with_the_impaired_flag_09_19
 #[test]
 fn opening_the_file_syncs_a_candidate_term_whose_sync_had_failed() {
     let mut after = ForgetfulDisk::new(disk(9, FLAG), disk(5, INTENT));
-    NodeState::open(
+    NodeState::open_at(
         &mut after,
         Path::new(DIRECTORY),
         Durability::OnDisk,

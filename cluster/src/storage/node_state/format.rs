@@ -52,20 +52,6 @@ impl Format {
 }
 
 impl NodeState {
-    /// Returns the format in which the file counts at startup, or `None` if there was no file.
-    ///
-    /// Format 4 keeps a static version beside `roster.dat` after the roster was turned
-    /// on. No release that writes the checksum runs with static members beside that file, so the
-    /// votes in a file with a valid checksum are those of the roster's incarnation.
-    pub(crate) const fn format_found(&self, has_roster_file: bool) -> Option<Format> {
-        match self.format_found {
-            Some(Format::Static) if has_roster_file && !self.has_other_writer => {
-                Some(Format::Roster)
-            }
-            found => found,
-        }
-    }
-
     /// Rewrites a static file in the format in which it was opened, and syncs it. Call this before
     /// any other write. This function blocks.
     pub(crate) fn raise_format(&mut self, disk: &mut dyn Disk, directory: &Path) -> io::Result<()> {

@@ -18,9 +18,8 @@
 mod cache;
 mod checksum;
 mod clean_stop;
-pub(crate) mod copy;
 mod format;
-mod inspect;
+mod survey;
 
 use std::{
     io,
@@ -29,16 +28,17 @@ use std::{
 
 use taranis_runtime::io::{Disk, Durability};
 
-use self::checksum::{Finding, SECTOR, check, sector_with};
+use self::checksum::{SECTOR, sector_with};
 pub(crate) use self::{
     cache::PageCache,
     checksum::repair,
     clean_stop::{CleanStop, LastStop},
     format::{Format, NEEDS_ROSTER},
-    inspect::inspect,
+    survey::{Amendment, FoundState, inspect, survey},
 };
 use super::{
     file_writer::{FileWriter, Step, write_again},
+    record::Votes,
     whole_file,
 };
 use crate::consensus::{
@@ -110,8 +110,6 @@ pub(crate) struct NodeState {
     format: Format,
     /// The format of the file at startup.
     format_found: Option<Format>,
-    /// Whether Aeron or an older release had written the file last at startup.
-    has_other_writer: bool,
     /// The candidate term as it will be once all queued writes have completed.
     candidate: Candidate,
     entry: Option<NodeStateEntry>,
@@ -141,22 +139,20 @@ pub(crate) enum PendingWrite {
 }
 
 impl NodeState {
-    /// Reads the file in a cluster directory. A missing file is not created until the first write,
-    /// because its absence shows that the node is impaired, meaning that it may have lost its
-    /// state. Call [`repair`] first, because this writes a new checksum.
-    ///
-    /// A node whose last run is not known to have synced its writes is also impaired, unless `cache`
-    /// is the page cache of that run, or its stop was clean. It may have lost votes and log data that
-    /// other members rely on. If this run syncs the log, that must be on disk already.
+    /// Opens the file in a cluster directory, and adds the `amendment`. A missing file is not created until
+    /// the first write, because its absence shows that the node is impaired, meaning that it may have lost its
+    /// state. Call [`repair`] first, because this writes a new checksum. If this run syncs the log, that must
+    /// be on disk already.
     ///
     /// In the `Roster` format, this file is synced whatever the level of the votes, and a
     /// static file is left as it is until [`Self::raise_format`].
-    pub(crate) fn open_as(
-        format: Format,
+    pub(crate) fn open(
         disk: &mut dyn Disk,
         directory: &Path,
+        format: Format,
         levels: Levels,
-        (cache, last_stop): (PageCache, LastStop),
+        cache: PageCache,
+        amendment: Amendment,
     ) -> Result<Self, NodeStateError> {
         let path = directory.join(FILE_NAME);
         let io = |error| NodeStateError::Io {
@@ -171,30 +167,28 @@ impl NodeState {
         };
         let mut read = file.as_deref().map(decode).transpose().map_err(bad)?;
         let format_found = file.as_deref().and_then(|it| Format::of(i32_at(it, 0)?));
-        let finding = file.as_deref().map(|file| check(disk, directory, file));
-        let has_other_writer = finding == Some(Finding::OtherWriter);
-        let durability = match (format, format_found) {
-            (Format::Static, Some(Format::Roster)) => return Err(bad((0, NEEDS_ROSTER))),
-            (Format::Static, _) => levels.votes,
-            (Format::Roster, _) => Durability::OnDisk,
+        let durability = match format {
+            Format::Static => levels.votes,
+            Format::Roster => Durability::OnDisk,
         };
         let mut lost = None;
         let mut sector = file.as_deref().map(|file| sector_with(file, 0, &[]));
         // Update the file only if its footer is at the usual offset. Otherwise the bytes where
         // Taranis writes may belong to other entries.
         let file = file.filter(|file| matches!(entry_at(file, FOOTER_AT), Ok((FOOTER, _))));
-        if let (Some(mut file), Some((_, entry))) = (file, &mut read) {
-            let stored = cache_of(&file);
+        if let (Some(mut file), Some((candidate, entry))) = (file, &mut read) {
             let was_synced = entry.is_some() && file[FLAGS_AT] & SYNCED != 0;
-            let is_synced = was_synced && !has_other_writer || last_stop == LastStop::Clean;
-            if !is_synced && !cache.is_trusted_after(stored, directory) {
-                lost = Some(stored.into_lost());
+            lost = (amendment.has_lost_cache).then(|| cache_of(&file).into_lost());
+            let votes = amendment.applied_to(votes_of(candidate, entry.as_ref()));
+            candidate.term = votes.term;
+            if votes.is_impaired {
                 entry.get_or_insert(NodeStateEntry::ABSENT).impaired = true;
             }
             // Write the `impaired` flag and the page cache id together. A crash between two writes
             // would leave a node that wrongly trusts its data.
             let ours = encode_ours(entry.as_ref(), lost.unwrap_or(cache));
-            let written = sector_with(&file, OURS_AT, &ours);
+            let written = sector_with(&file, CANDIDATE_AT, &candidate.encode());
+            let written = sector_with(&written, OURS_AT, &ours);
             let sector = sector.insert(with_sync_flag(&written, levels.log, lost));
             file.resize(file.len().max(SECTOR), 0);
             file[..SECTOR].copy_from_slice(sector);
@@ -219,7 +213,6 @@ impl NodeState {
             log_durability: levels.log,
             format,
             format_found,
-            has_other_writer,
             candidate,
             entry,
             cache,
@@ -229,19 +222,45 @@ impl NodeState {
         })
     }
 
+    /// Opens a static member's file, as a start without a member record does.
     #[cfg(test)]
-    pub(crate) fn open(
+    pub(crate) fn open_with(
+        disk: &mut dyn Disk,
+        directory: &Path,
+        levels: Levels,
+        cache: PageCache,
+    ) -> Result<Self, NodeStateError> {
+        let found = survey(disk, directory, cache, LastStop::Unknown)?;
+        let amendment = Amendment {
+            votes: Votes::NONE,
+            has_lost_cache: found.is_some_and(|it| it.has_lost_cache),
+        };
+        Self::open(disk, directory, Format::Static, levels, cache, amendment)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn open_at(
         disk: &mut dyn Disk,
         directory: &Path,
         durability: Durability,
         cache: PageCache,
     ) -> Result<Self, NodeStateError> {
-        let before = (cache, LastStop::Unknown);
         let levels = Levels {
             votes: durability,
             log: durability,
         };
-        Self::open_as(Format::Static, disk, directory, levels, before)
+        Self::open_with(disk, directory, levels, cache)
+    }
+
+    /// Returns the votes as they will be once all queued writes have completed, if they are synced.
+    pub(crate) fn synced_votes(&self) -> Option<Votes> {
+        let is_synced = self.durability == Durability::OnDisk;
+        is_synced.then(|| votes_of(&self.candidate, self.entry.as_ref()))
+    }
+
+    /// Returns the id of the page cache through which this process writes, if that is known.
+    pub(crate) fn cache_id(&self) -> Option<u128> {
+        self.cache.known_id()
     }
 
     /// Returns the state that was read at startup, or `None` if there was no file.
@@ -337,6 +356,13 @@ impl Candidate {
         [self.term, self.timestamp, self.log_position]
             .map(i64::to_le_bytes)
             .concat()
+    }
+}
+
+fn votes_of(candidate: &Candidate, entry: Option<&NodeStateEntry>) -> Votes {
+    Votes {
+        term: candidate.term,
+        is_impaired: entry.is_some_and(|it| it.impaired),
     }
 }
 

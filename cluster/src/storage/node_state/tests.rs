@@ -66,7 +66,8 @@ fn the_file_has_aerons_layout_up_to_the_footer_and_our_entries_after_it() {
 #[test]
 fn a_missing_file_means_no_candidate_term_and_the_first_write_creates_it() {
     let fresh = FreshDir::on_disk("node-state-new");
-    let mut state = NodeState::open(&mut OsDisk, fresh.path(), Durability::Taken, CACHE).unwrap();
+    let mut state =
+        NodeState::open_at(&mut OsDisk, fresh.path(), Durability::Taken, CACHE).unwrap();
     assert_eq!(state.recovered(), None);
     let flag = state.step(OURS_AT, encode_entry(&ENTRY), Durability::Taken);
     assert!(matches!(flag, Step::Replace { .. }), "{flag:?}");
@@ -82,7 +83,8 @@ fn a_missing_file_means_no_candidate_term_and_the_first_write_creates_it() {
 fn a_candidate_term_only_rises_09_19_4_p() {
     let fresh = FreshDir::on_disk("node-state-rises");
     fs::write(fresh.join(FILE_NAME), encode(&PROMISED, None, UNNAMED)).unwrap();
-    let mut state = NodeState::open(&mut OsDisk, fresh.path(), Durability::Taken, CACHE).unwrap();
+    let mut state =
+        NodeState::open_at(&mut OsDisk, fresh.path(), Durability::Taken, CACHE).unwrap();
     let ticket = Ticket(1);
     state.propose(ticket, 5, (2_000, 0));
     assert_eq!(state.candidate, PROMISED);
@@ -100,7 +102,7 @@ fn a_damaged_file_is_refused_with_path_and_place() {
         let mut file = encode(&PROMISED, Some(&ENTRY), UNNAMED);
         change(&mut file);
         fs::write(fresh.join(FILE_NAME), file).unwrap();
-        let opened = NodeState::open(&mut OsDisk, fresh.path(), Durability::Taken, CACHE);
+        let opened = NodeState::open_at(&mut OsDisk, fresh.path(), Durability::Taken, CACHE);
         opened.unwrap_err().to_string()
     };
     let empty = refusal(Vec::clear);
@@ -108,8 +110,6 @@ fn a_damaged_file_is_refused_with_path_and_place() {
         empty.contains("node-state.dat: byte 0: the file is empty"),
         "{empty}"
     );
-    let roster = refusal(|file| file[2] = 1);
-    assert!(roster.contains("has used a roster"), "{roster}");
     let major = refusal(|file| file[2] = 2);
     assert!(
         major.contains("byte 0: unsupported major version"),
@@ -139,7 +139,7 @@ fn whole_node(stored: PageCache) -> MemoryDisk {
 }
 
 fn starts_impaired(disk: &mut MemoryDisk, cache: PageCache, durability: Durability) -> bool {
-    let state = NodeState::open(disk, Path::new("/cluster"), durability, cache).unwrap();
+    let state = NodeState::open_at(disk, Path::new("/cluster"), durability, cache).unwrap();
     let (_, entry) = state.recovered().unwrap();
     assert_eq!((entry.commit, entry.strict_from), (4_096, 3));
     assert_eq!(state.may_have_lost_data(), entry.impaired);
@@ -170,7 +170,7 @@ fn a_node_is_impaired_after_a_remount_until_it_has_healed() {
     assert!(starts_impaired(&mut disk, remounted, Durability::Taken));
 
     let directory = Path::new(DIRECTORY);
-    let mut state = NodeState::open(&mut disk, directory, Durability::Taken, remounted).unwrap();
+    let mut state = NodeState::open_at(&mut disk, directory, Durability::Taken, remounted).unwrap();
     state.write(Ticket(1), WHOLE);
     let mut bench = Bench::new(disk, FILE_NAME);
     bench.run(&mut state.writer);
@@ -241,8 +241,7 @@ fn the_log_of_an_archive_in_another_process_counts_as_unsynced() {
             votes: Durability::OnDisk,
             log: Durability::Taken,
         };
-        let (directory, before) = (Path::new("/cluster"), (cache, LastStop::Unknown));
-        let state = NodeState::open_as(Format::Static, &mut disk, directory, levels, before);
+        let state = NodeState::open_with(&mut disk, Path::new("/cluster"), levels, cache);
         assert_eq!(state.unwrap().may_have_lost_data(), is_impaired);
     }
 }

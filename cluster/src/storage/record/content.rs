@@ -34,6 +34,8 @@ pub(crate) struct Record {
     pub(crate) roster: Option<Stored>,
     pub(crate) former_roster: Option<FormerRoster>,
     pub(crate) lack: Option<Lack>,
+    /// The recordings of the snapshots that a start could not load, until the member has done without them.
+    pub(crate) passed_over: Vec<i64>,
     /// The fingerprint of the files at a clean stop. It is empty from each start on.
     pub(crate) clean_stop: Vec<i64>,
     /// The recordings to delete, as `archive_ops::store` lists them.
@@ -121,7 +123,8 @@ impl Record {
 
     /// Gives the rosters the identity that has replaced theirs, so that both change in one write.
     pub(super) fn follow_succession(&mut self) {
-        let successor = (self.ownership.succession).and(self.ownership.claim.confirmed());
+        let successor =
+            (self.ownership.claim.confirmed()).filter(|_| self.ownership.succession.is_some());
         let former = self.former_roster.as_mut().map(|it| &mut it.stored);
         for stored in self.roster.iter_mut().chain(former) {
             if let (Standing::Known(roster), Some(identity)) = (&mut stored.standing, successor) {
@@ -141,6 +144,7 @@ impl Record {
             ("former-term", former.map(|it| numbers(&[it.term]))),
             ("former-roster", former.map(|it| it.stored.to_text())),
             ("lack", self.lack.as_ref().map(|it| numbers(&it.words()))),
+            ("passed-over", Some(numbers(&self.passed_over))),
             ("clean-stop", Some(numbers(&self.clean_stop))),
             ("garbage", Some(numbers(&self.garbage))),
             ("install", Some(numbers(&self.install))),
@@ -182,6 +186,7 @@ impl Record {
                 [] => None,
                 words => Some(Lack::of_words(words)?),
             },
+            passed_over: words("passed-over")?,
             clean_stop: words("clean-stop")?,
             garbage: words("garbage")?,
             install: words("install")?,

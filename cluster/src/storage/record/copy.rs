@@ -76,6 +76,11 @@ impl Image {
         }
     }
 
+    /// Returns what a restart would read from it.
+    pub(super) fn read_back(&self) -> Option<Record> {
+        Record::in_file(&self.bytes)
+    }
+
     /// Returns the first slot of a new file.
     fn as_slot(&self) -> Vec<u8> {
         let mut slot = self.bytes.clone();

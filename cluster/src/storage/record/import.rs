@@ -23,7 +23,7 @@ use crate::{
     consensus::{
         identity::{Claim, Identity, Origin},
         roster::{
-            Roster, RosterVersion, Standing, Stored,
+            Awaited, Roster, RosterVersion, Standing, Stored,
             text::{field, hex},
         },
     },
@@ -93,7 +93,8 @@ impl Files<'_> {
         let mut stored = self.decoded(ROSTER, consequence, decode_roster)?;
         if let Some(Standing::Known(roster)) = stored.as_mut().map(|it| &mut it.standing) {
             let consequence = "the cluster waits for no voters";
-            self.decoded(AWAITED, consequence, |it| add_awaited(roster, it))?;
+            let awaited = self.decoded(AWAITED, consequence, |it| awaited_by(roster, it))?;
+            roster.awaited = awaited.unwrap_or_default();
         }
         Ok(stored)
     }
@@ -142,6 +143,7 @@ pub(super) fn read(
         roster: files.roster()?,
         former_roster: files.decoded(FORMER_ROSTER, "it is ignored", decode_former)?,
         lack: files.lack()?,
+        passed_over: Vec::new(),
         clean_stop: (files.decoded(CLEAN_STOP, "it is ignored", decode_clean_stop)?)
             .unwrap_or_default(),
         garbage: files.recordings(GARBAGE)?,
@@ -241,8 +243,8 @@ fn decode_former(file: &[u8]) -> Option<FormerRoster> {
     })
 }
 
-/// Gives a roster the awaited voters in `file`, if they apply to it.
-fn add_awaited(roster: &mut Roster, file: &[u8]) -> Option<()> {
+/// Returns the awaited voters in `file` if they apply to a roster, and otherwise none.
+fn awaited_by(roster: &Roster, file: &[u8]) -> Option<Awaited> {
     let text = text(file)?;
     let lines = &mut text.lines();
     let identity = field(lines, "identity", hex).ok()?;
@@ -250,10 +252,10 @@ fn add_awaited(roster: &mut Roster, file: &[u8]) -> Option<()> {
         term: field(lines, "term", |it| it.parse().ok()).ok()?,
         version: field(lines, "version", |it| it.parse().ok()).ok()?,
     };
-    if identity == roster.identity.get() && stamp >= roster.stamp {
-        roster.awaited = field(lines, "awaited", |it| it.parse().ok()).ok()?;
+    if identity != roster.identity.get() || stamp < roster.stamp {
+        return Some(Awaited::default());
     }
-    Some(())
+    field(lines, "awaited", |it| it.parse().ok()).ok()
 }
 
 fn decode_clean_stop(file: &[u8]) -> Option<Vec<i64>> {

@@ -78,6 +78,7 @@ fn full() -> Record {
                 entries: layout::entries(&term).unwrap(),
             }),
         }),
+        passed_over: vec![5],
         clean_stop: vec![1, -2],
         garbage: vec![3],
         install: vec![4],
@@ -128,6 +129,7 @@ fn the_file_has_its_documented_format() {
          former-term 1\n5\n\
          former-roster 54\nawaited=\nincarnation=0000000000000abc\nstanding=static\n\n\
          lack 32\n2 960 1 0 0 0 0 0 4294967295 0 0\n\
+         passed-over 1\n5\n\
          clean-stop 4\n1 -2\n\
          garbage 1\n3\n\
          install 1\n4\n",

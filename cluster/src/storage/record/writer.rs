@@ -171,6 +171,7 @@ impl AsyncFile for RecordWriter {
             self.record.follow_succession();
             self.head.sequence += 1;
             let image = Image::of(self.head, &self.record);
+            debug_assert_eq!(image.read_back().as_ref(), Some(&self.record));
             self.head.previous = image.checksum;
             self.writing = Some((image, 0));
             self.stage();

@@ -49,6 +49,11 @@ impl LogCopy {
         })
     }
 
+    /// Returns the bytes of `recording.log` once all queued writes have completed.
+    pub(super) fn image(&self) -> &[u8] {
+        &self.image
+    }
+
     /// Notes a step that is queued for `recording.log`.
     pub(super) fn apply(&mut self, step: &Step) {
         match step {

@@ -1,7 +1,10 @@
-//! What simulations and debug builds assert about the recording log before they write it.
+//! What simulations and debug builds assert about the recording log before and after they write it.
 
-use super::{layout::Content, term_entry};
-use crate::consensus::term_history::PlannedHistory;
+use super::{
+    layout::{self, Content},
+    term_entry,
+};
+use crate::consensus::term_history::{PlannedHistory, TermEntry, TermHistory};
 
 /// Asserts that the entries do not overlap, and that the valid `TERM` entries are exactly the
 /// planned ones. Otherwise a completed write would prove a term that the file does not hold
@@ -23,5 +26,21 @@ pub(super) fn check_invariants(content: &Content, planned: &PlannedHistory) {
     assert!(
         is_planned && terms.count() == planned.entries().len(),
         "the file's terms are not the planned ones: {content:?}, {planned:?}"
+    );
+}
+
+/// Asserts that a restart would read from `file` the entries and the terms that are in memory.
+pub(super) fn check_restart(file: &[u8], content: &Content, term_history: &TermHistory) {
+    let read = layout::decode(file).expect("a restart would refuse recording.log");
+    assert_eq!(
+        read.entries, content.entries,
+        "a restart would read other entries"
+    );
+    let stored = |it: TermEntry| (it.term, it.base, it.end);
+    let in_memory = term_history.entries().iter().copied().map(stored);
+    assert_eq!(
+        Vec::from_iter(read.valid_terms().map(term_entry).map(stored)),
+        Vec::from_iter(in_memory),
+        "a restart would read other terms"
     );
 }

@@ -94,6 +94,8 @@ pub struct RecordingLog {
     /// The number of snapshots whose entries are still being written.
     snapshots_under_way: usize,
     is_new: bool,
+    /// Whether a simulation or a debug build has yet to compare the last writes with the memory.
+    is_unchecked: bool,
 }
 
 /// What a queued write to the file stores. When a write of terms completes, the election receives
@@ -166,6 +168,7 @@ impl RecordingLog {
             term_history,
             snapshots_under_way: 0,
             is_new: false,
+            is_unchecked: false,
         })
     }
 
@@ -241,6 +244,7 @@ impl RecordingLog {
         if let Some(copy) = &mut self.copy {
             steps.iter().for_each(|step| copy.apply(step));
         }
+        self.is_unchecked = checks_all_invariants();
         self.writer.stage(steps, done);
     }
 
@@ -261,7 +265,11 @@ impl RecordingLog {
             return None;
         }
         loop {
-            return Some(match self.writer.next_done()? {
+            let Some(done) = self.writer.next_done() else {
+                self.check_restart();
+                return None;
+            };
+            return Some(match done {
                 PendingWrite::Change(ticket, change) => {
                     let written = TermHistoryWritten::completed(change);
                     self.term_history.complete(written);
@@ -282,6 +290,18 @@ impl RecordingLog {
                     continue;
                 }
             });
+        }
+    }
+
+    /// Asserts once after each series of writes that a restart would read what is in memory.
+    #[inline]
+    fn check_restart(&mut self) {
+        if self.is_unchecked
+            && self.writer.is_idle()
+            && let Some(copy) = &self.copy
+        {
+            self.is_unchecked = false;
+            invariants::check_restart(copy.image(), &self.content, &self.term_history);
         }
     }
 

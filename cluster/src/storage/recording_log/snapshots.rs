@@ -201,6 +201,26 @@ impl RecordingLog {
         }
     }
 
+    /// Makes the snapshots with these recordings valid again, unless another snapshot or a later term has taken
+    /// their place.
+    pub(crate) fn revalidate(&mut self, recordings: &[i64]) {
+        let is_replaced = |entry: &Entry| {
+            self.content.entries.iter().any(|it| {
+                it.is_valid_snapshot() && it.place() == entry.place()
+                    || it.is_valid_term()
+                        && it.leadership_term_id > entry.leadership_term_id
+                        && it.term_base_log_position < entry.log_position
+            })
+        };
+        let mut entries = self.content.entries.clone();
+        for entry in entries.iter_mut().filter(|it| it.kind == Kind::Snapshot) {
+            entry.is_valid |= recordings.contains(&entry.recording_id) && !is_replaced(entry);
+        }
+        if entries != self.content.entries {
+            self.set_entries(entries);
+        }
+    }
+
     /// Invalidates a snapshot that cannot be loaded, starting with the consensus module's entry.
     pub(crate) fn invalidate_snapshot(&mut self, place: At) {
         let mut steps = Vec::new();

@@ -106,7 +106,7 @@ fn java_writes_the_same_bytes_and_reads_ours() {
     assert_eq!(file, node_state::sample_of_java(3));
 
     let cache = node_state::PageCache::of(&OsDisk, &[theirs.path()], Durability::Taken);
-    let state = NodeState::open(&mut OsDisk, theirs.path(), Durability::Taken, cache).unwrap();
+    let state = NodeState::open_at(&mut OsDisk, theirs.path(), Durability::Taken, cache).unwrap();
     let (proposed, entry) = state.recovered().unwrap();
     assert_eq!(proposed.candidate_term(), 3);
     assert_eq!(

@@ -368,8 +368,7 @@ fn the_roster_is_turned_on_and_off_as_the_page_says() {
     });
     until("all members have a roster", || {
         let has_one = |(id, _): &(usize, u8)| {
-            let text = fs::read_to_string(site.cluster_dir(*id).join("roster.dat"));
-            text.unwrap().contains("standing=roster")
+            crate::identity::record_in(&site.cluster_dir(*id)).contains("standing=roster")
         };
         NODES.iter().all(has_one).then_some(())
     });

@@ -6,15 +6,18 @@ use serde_json::Value;
 
 use super::{Cluster, ROSTER, rows, run};
 use crate::{
-    backup_node::BackupNode, harness::LONG_TIMEOUTS, identity::await_identity, restart::restart_all,
+    backup_node::BackupNode,
+    harness::LONG_TIMEOUTS,
+    identity::{await_identity, record_in},
+    restart::restart_all,
 };
 
 /// Returns the files of a node that offline commands write.
 fn files(cluster: &Cluster, id: usize) -> Vec<Option<Vec<u8>>> {
     let (own, archive) = (cluster.nodes.cluster_dir(id), cluster.nodes.archive_dir(id));
-    let names = ["roster.dat", "node-state.dat", "cluster-identity.txt"];
+    let names = ["node-state.dat", "member-record.dat"];
     let mut paths: Vec<PathBuf> = names.iter().map(|name| own.join(name)).collect();
-    paths.push(archive.join(names[2]));
+    paths.push(archive.join(names[1]));
     paths.iter().map(|path| fs::read(path).ok()).collect()
 }
 
@@ -233,12 +236,12 @@ fn a_forgotten_init_is_reported_and_can_be_run_later_and_a_founder_lists_missing
 
     // A node that has only lost its roster still has a cluster, and makes itself blank.
     (0..2).for_each(|id| cluster.nodes.kill(id));
-    let roster = cluster.nodes.cluster_dir(1).join("roster.dat");
-    fs::remove_file(&roster).unwrap();
+    cluster.expect(cluster.offline(1, "rejoin"), 0, "caught up");
     cluster.nodes.start_node(1);
+    let is_blank = || record_in(&cluster.nodes.cluster_dir(1)).contains("standing=blank");
     cluster
         .nodes
-        .until("it is blank", || roster.exists().then_some(()));
+        .until("it is blank", || is_blank().then_some(()));
     cluster.nodes.kill(1);
     cluster.expect(cluster.offline(1, "init"), 1, "founded only once");
 }
@@ -254,7 +257,7 @@ fn init_config_writes_settings_with_which_a_cluster_is_founded() {
     let (_, advice) = written.text.split_once("  taranis ").unwrap();
     let founded = taranis(advice.split_once("    #").unwrap().0);
     assert_eq!(founded.status, Some(0), "{written:?} {founded:?}");
-    let roster = fs::read_to_string(dir.join("node-0/cluster/roster.dat")).unwrap();
+    let roster = record_in(&dir.join("node-0/cluster"));
     assert_eq!(
         roster.matches("member=learner voter none").count(),
         2,

@@ -64,7 +64,7 @@ pub fn close_directory(directory: &Path, own_folders: &[&str]) -> io::Result<()>
         let path = entry?.path();
         let is_open_folder = fs::symlink_metadata(&path)
             .is_ok_and(|entry| entry.is_dir() && entry.mode() & OTHERS != 0);
-        let is_own = own_folders.iter().any(|name| path.ends_with(name));
+        let is_own = (own_folders.iter().chain([&LOCK_FILE_NAME])).any(|name| path.ends_with(name));
         if is_open_folder && !is_own && !path.join(LOCK_FILE_NAME).exists() {
             let text = format!("they may need {}", path.display());
             return Err(io::Error::other(text));

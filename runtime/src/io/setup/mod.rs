@@ -29,6 +29,7 @@ use super::{
         statx::direct_alignments,
     },
 };
+use crate::mem::dir_lock::{LOCK_FILE_NAME, NESTED_NAME};
 use crate::{
     io::permissions::{file_owner, file_refusals::explaining},
     mem::space::{allocate, copies_on_write, free_bytes, is_ext4_or_xfs, keep_in_place},
@@ -188,6 +189,15 @@ pub trait Disk {
         false
     }
 
+    /// Makes releases before 0.3.0 refuse a directory before they change anything in it. The caller holds its
+    /// [lock](crate::mem::dir_lock::DirectoryLock).
+    ///
+    /// # Errors
+    /// Returns the underlying I/O error.
+    fn exclude_older_releases(&mut self, _directory: &Path) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Waits until the direct writes to a file have ended that a killed process has left on its ring.
     ///
     /// # Errors
@@ -207,6 +217,21 @@ const WRITE_WAITS_MAX: u32 = 6_000;
 pub struct OsDisk;
 
 impl Disk for OsDisk {
+    fn exclude_older_releases(&mut self, directory: &Path) -> io::Result<()> {
+        let lock = directory.join(LOCK_FILE_NAME);
+        if lock.is_dir() {
+            return Ok(());
+        }
+        // The lock moves with its file. If another process creates a new one in between, the last step fails.
+        let folder = lock.with_extension("lock.new");
+        self.create_directory(&folder)?;
+        match fs::rename(&lock, folder.join(NESTED_NAME)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            moved => moved.map_err(explaining(&lock))?,
+        }
+        self.rename(&folder, &lock)
+    }
+
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         self.read_at_most(path, 2 << 30)
     }

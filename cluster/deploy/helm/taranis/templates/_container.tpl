@@ -38,6 +38,10 @@
 {{- range $name, $value := .Values.env }}
 {{- $_ := set $env $name (include "taranis.text" $value) }}
 {{- end }}
+{{- /* A static member founds no cluster without a place for its identity file, and a pod has only its volume. */}}
+{{- if ne (lower $env.TARANIS_MEMBERSHIP_MODE) "roster" }}
+{{- $env = merge $env (dict "TARANIS_MEMBERSHIP_IDENTITY_DIR" "/var/lib/taranis") }}
+{{- end }}
 {{- toJson $env }}
 {{- end -}}
 

@@ -123,6 +123,10 @@ impl Disk for WatchedDisk<'_> {
         OsDisk.next_unwritten(path, at)
     }
 
+    fn exclude_older_releases(&mut self, directory: &Path) -> io::Result<()> {
+        OsDisk.exclude_older_releases(directory)
+    }
+
     fn await_writes(&self, path: &Path) -> io::Result<()> {
         OsDisk.await_writes(path)
     }

@@ -4,7 +4,7 @@
 use std::{io, path::PathBuf, process::ExitCode};
 
 use clap::{Args, value_parser};
-use taranis_runtime::config::system_environment;
+use taranis_runtime::{config::system_environment, io::OsDisk};
 use taranis_transport::tools::printable;
 
 use crate::{
@@ -19,7 +19,8 @@ use crate::{
         client::refused,
         commands::{CLI, installed, json, show},
     },
-    node::{NodeError, NodeSettings},
+    node::{NodeError, NodeSettings, stopped_member::Edit},
+    storage::record::{Directories, Found},
 };
 
 /// The flags of subcommands that work on a node's cluster directory.
@@ -130,11 +131,17 @@ impl Seed {
         let cluster_dir = &settings.cluster.context.dir;
         let node = StoppedNode::hold(cluster_dir)?;
         let loss = loss_by_seeding(cluster_dir, &settings.archive.storage.dir);
-        if let Some(loss) = loss.filter(|_| !self.accept_loss) {
+        if let Some(loss) = loss.as_ref().filter(|_| !self.accept_loss) {
             CLI.print_error(&format!(
                 "nothing was changed, because {loss}. Add --accept-loss to drop them"
             ));
             return Ok(ExitCode::FAILURE);
+        }
+        // The directory of a Java member has no identity to replace.
+        let directories = Directories::both(cluster_dir, &settings.archive.storage.dir);
+        let found = || Found::read(&OsDisk, directories).map_err(OperatorError::from);
+        if loss.is_some() && found()?.exists() {
+            Edit::Renew.write(&mut OsDisk, directories)?;
         }
         show(&node.seed_from_snapshot()?, self.files.json)
     }

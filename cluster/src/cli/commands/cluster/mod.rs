@@ -118,7 +118,9 @@ enum Sub {
     /// Let a stopped member elect a leader without data that it lacks. Whatever no member has is lost.
     AcceptLoss(roster::Stopped),
     /// Let a stopped static member start with other IDs in cluster.members than its data has.
-    AcceptMembers(roster::Stopped),
+    AcceptMembers(roster::AcceptMembers),
+    /// Make a stopped member distrust its directories, after you have put back a copy or an image.
+    Rejoin(roster::Stopped),
     /// Make a stopped survivor the only member of a new cluster, after the loss of a majority.
     /// Whatever its log lacks is lost.
     Force(roster::Force),
@@ -204,7 +206,8 @@ impl Cluster {
                 );
             }),
             Sub::AcceptLoss(node) => node.accept_loss(),
-            Sub::AcceptMembers(node) => node.accept_members(),
+            Sub::AcceptMembers(accept) => accept.run(),
+            Sub::Rejoin(node) => node.rejoin(),
             Sub::Force(force) => force.run(),
             Sub::Static(node) => node.make_static(),
         }

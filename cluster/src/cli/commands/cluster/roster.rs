@@ -35,6 +35,27 @@ pub(super) struct Force {
     node: Stopped,
 }
 
+/// The flags of `taranis cluster accept-members`.
+#[derive(Debug, Args)]
+pub(super) struct AcceptMembers {
+    /// Drop even a majority of the former members. The cluster then gets a new identity.
+    #[arg(long)]
+    accept_loss: bool,
+    #[command(flatten)]
+    node: Stopped,
+}
+
+impl AcceptMembers {
+    pub(super) fn run(&self) -> Result<ExitCode, NodeError> {
+        self.node.run(|settings| {
+            let done = StoppedMember::hold(settings)?.accept_members(self.accept_loss)?;
+            CLI.print(&format!("{done}\n"))?;
+            CLI.note("Do this on every member that has data, and then start all members.");
+            Ok(ExitCode::SUCCESS)
+        })
+    }
+}
+
 impl Stopped {
     pub(super) fn settings(&self) -> SettingsFlags {
         let mut settings = match (&self.cluster_dir, &self.archive_dir) {
@@ -67,16 +88,15 @@ impl Stopped {
     pub(super) fn accept_loss(&self) -> Result<ExitCode, NodeError> {
         self.run(|settings| {
             CLI.print(&format!("{}\n", StoppedMember::accept_loss(settings)?))?;
-            CLI.note("Do this on every member that lacks data, and then start all members.");
+            CLI.note("Do this on every member that lacks data, and then start all members. If they need an \
+                 election, the cluster gets a new identity.");
             Ok(ExitCode::SUCCESS)
         })
     }
 
-    pub(super) fn accept_members(&self) -> Result<ExitCode, NodeError> {
+    pub(super) fn rejoin(&self) -> Result<ExitCode, NodeError> {
         self.run(|settings| {
-            let done = StoppedMember::hold(settings)?.accept_members()?;
-            CLI.print(&format!("{done}\n"))?;
-            CLI.note("Do this on every member that has data before you start any.");
+            CLI.print(&format!("{}\n", StoppedMember::hold(settings)?.rejoin()?))?;
             Ok(ExitCode::SUCCESS)
         })
     }

@@ -134,10 +134,9 @@ fn collect(settings: &NodeSettings, secrets: &mut Secrets) -> Vec<Item> {
         ("doctor.txt", Ok(doctor::Report::of(settings).to_text())),
     ];
     // A static member has no roster, which is not worth a remark.
-    match read_text(cluster_dir.join("roster.dat")) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        read => items.push(("roster.txt", read.map_err(|error| error.to_string()))),
-    }
+    let found = crate::storage::record::read_in(&taranis_runtime::io::OsDisk, cluster_dir);
+    let roster = found.map(|it| Some(it.roster?.to_text())).transpose();
+    items.extend(roster.map(|it| ("roster.txt", it.map_err(|error| error.to_string()))));
     items
 }
 

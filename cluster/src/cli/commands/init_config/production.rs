@@ -23,7 +23,7 @@ use crate::{
     node::{
         Members, NodeError,
         settings::{
-            config_dir::{BACKUP_FILE, CONFIG_DIR, NODE_FILE},
+            config_dir::{BACKUP_FILE, CONFIG_DIR, NODE_FILE, id_line},
             production::ProductionNode,
         },
     },
@@ -203,6 +203,7 @@ impl Production<'_> {
             metrics_port,
         };
         let settings = node.member_settings(id, &driver, &self.flags.data_path_line());
+        let settings = settings.replacen('\n', &format!("\n{}", id_line()), 1);
         Ok(settings + self.flags.tuning_section() + &self.flags.encryption_section(&name))
     }
 

@@ -17,7 +17,7 @@ mod note;
 
 use std::mem;
 
-pub(crate) use note::NoteFile;
+pub(crate) use note::InstallNote;
 
 use self::empty_start::{Choice, EmptyStart, VersionProbe};
 use crate::{

@@ -1,37 +1,28 @@
-//! The file `healing.dat`, which lists the recordings of an unfinished snapshot install and their
-//! source, so that the next process can resume it.
+//! The member record's list of the recordings of an unfinished snapshot install and their source, with which
+//! the next process resumes it.
 //!
-//! The file is always replaced as a whole. It is empty when there is no copy to resume. The page
-//! cache id changes whenever unsynced writes may have been lost, as after a reboot.
+//! It is empty when there is no copy to resume. The page cache id changes whenever unsynced writes may have
+//! been lost, as after a reboot.
 //!
 //! ```text
-//!   Every field is a little-endian i64.
-//!   header:    version, page cache id (2 fields), leader id, leader's term,
+//!   header:    version, page cache id (2 words), leader id, leader's term,
 //!              snapshot position, snapshot timestamp
 //!   per copy:  source recording id, local recording id, start timestamp, initial term id
-//!   Then follows a CRC-32 (u32), which older releases omit and ignore.
 //! ```
 
-use std::{path::Path, task::Poll};
-
-use taranis_runtime::io::Disk;
+use std::task::Poll;
 
 use crate::{
     archive_ops::{
         snapshot_fetch::{Copies, Source},
         store::{Fingerprint, Store},
     },
-    storage::{
-        damage,
-        file_writer::{FileWriter, Step},
-        recording_log::RecordingLog,
-    },
+    storage::{record::Part, recording_log::RecordingLog},
 };
 
-const FILE_NAME: &str = "healing.dat";
 const VERSION: i64 = 1;
 
-/// The contents of `healing.dat`.
+/// The contents of the list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Note {
     /// The source snapshot, or `None` if the copy must not be resumed.
@@ -40,34 +31,32 @@ struct Note {
     recordings: Vec<(i64, i64, Fingerprint)>,
 }
 
-/// The file `healing.dat` and its writer.
+/// The list of a running member.
 #[derive(Debug)]
-pub(crate) struct NoteFile {
-    pub(crate) writer: FileWriter<()>,
+pub(crate) struct InstallNote {
+    pub(crate) part: Part<Vec<i64>>,
     cache_id: Option<u128>,
-    /// The contents of the file once the writer is idle.
+    /// The contents of the part.
     written: Note,
     /// The copies that the previous process has left.
     pub(super) found: Copies,
 }
 
-impl NoteFile {
-    /// Opens the file. If it cannot be read, the only cost is that the copy starts over.
-    pub(crate) fn open(
-        disk: &mut dyn Disk,
-        directory: &Path,
+impl InstallNote {
+    /// Takes the list that the previous process has left.
+    pub(crate) fn new(
+        words: Vec<i64>,
         log: &RecordingLog,
         store: &mut Store,
         cache_id: Option<u128>,
     ) -> Self {
-        let file = damage::read_words(disk, &directory.join(FILE_NAME));
-        let written = decode(&file, cache_id).unwrap_or_default();
+        let written = decode(&words, cache_id).unwrap_or_default();
         // The process may have died just after it completed the install.
         let unnamed = written.recordings.iter().filter(|it| !log.names(it.1));
         let leases = unnamed.map(|&(theirs, own, it)| (theirs, store.resume(own, Some(it))));
         let leases = leases.collect();
         Self {
-            writer: FileWriter::new(directory.to_owned(), FILE_NAME),
+            part: Part::stored(words),
             cache_id,
             found: (written.source.map(|it| Copies::left(it, leases))).unwrap_or_default(),
             written,
@@ -86,7 +75,7 @@ impl NoteFile {
         self.written.recordings.is_empty()
     }
 
-    /// Writes the file if the copies differ from it.
+    /// Changes the list if the copies differ from it.
     pub(super) fn update(&mut self, copies: &Copies, store: &Store) {
         let mut note = Note {
             source: copies.resumable(store),
@@ -100,8 +89,7 @@ impl NoteFile {
             (note.recordings).extend(listed.map(|it| (*theirs, lease.id(), it)));
         }
         if note != self.written {
-            let image = encode(&note, self.cache_id);
-            self.writer.stage([Step::Replace { image }], None);
+            self.part.set(encode(&note, self.cache_id));
             self.written = note;
         }
     }
@@ -111,7 +99,7 @@ fn halves(cache_id: u128) -> [i64; 2] {
     [cache_id as i64, (cache_id >> 64) as i64]
 }
 
-fn encode(note: &Note, cache_id: Option<u128>) -> Vec<u8> {
+fn encode(note: &Note, cache_id: Option<u128>) -> Vec<i64> {
     let Some(source) = note.source else {
         return Vec::new();
     };
@@ -122,11 +110,10 @@ fn encode(note: &Note, cache_id: Option<u128>) -> Vec<u8> {
     for &(theirs, own, [started, term_id]) in &note.recordings {
         words.extend([theirs, own, started, term_id]);
     }
-    damage::encode_words(&words)
+    words
 }
 
-fn decode(file: &[u8], cache_id: Option<u128>) -> Option<Note> {
-    let words = damage::decode_words(file);
+fn decode(words: &[i64], cache_id: Option<u128>) -> Option<Note> {
     let (&[VERSION, low, high, leader, term, log_position, timestamp], rest) =
         words.split_first_chunk()?
     else {
@@ -168,7 +155,7 @@ mod tests {
             let read = decode(&file, other).unwrap();
             assert_eq!((read.source, &read.recordings), (None, &note.recordings));
         }
-        for length in 0..file.len() - size_of::<u32>() {
+        for length in 0..file.len() {
             let read = decode(&file[..length], None).unwrap_or_default();
             assert_eq!(read.recordings, []);
         }

@@ -3,7 +3,7 @@
 use taranis_transport::counters::type_id;
 
 use super::{super::health::sample, *};
-use crate::storage::identity_files::FILE_NAME;
+use crate::storage::record::FILE_NAME;
 
 /// The time after which a client notices that its leader has died without a word.
 const IMAGE_TIMEOUT_NS: u64 = 10 * SECOND_NS;
@@ -95,7 +95,8 @@ fn members_on_copies_of_a_backup_draw_a_new_identity_and_contact_no_former_clien
     let identities = ALL.map(|at| identity_of(&stage, at));
     assert_ne!(identities[0], former);
     assert!(identities.iter().all(|it| *it == identities[0]));
-    assert!(identities[0].contains("state=confirmed") && !identities[0].contains("origin"));
+    let origin = stage.record_on(0).unwrap().ownership.origin;
+    assert!(identities[0].confirmed().is_some() && origin.is_none());
 }
 
 #[test]
@@ -116,12 +117,8 @@ fn one_member_on_a_copy_of_a_backup_joins_its_cluster_and_keeps_its_sessions() {
     assert_eq!(timed_out, Some(0));
 }
 
-/// Returns the lines of a member's identity file that all members share.
-fn identity_of(stage: &Stage, member: usize) -> String {
-    let file = stage.read_file(member, &data("cluster").join(FILE_NAME));
-    let text = String::from_utf8(file.unwrap()).unwrap();
-    let is_shared = |it: &&str| !it.starts_with("owner=") && !it.starts_with("crc32=");
-    text.lines().filter(is_shared).collect()
+fn identity_of(stage: &Stage, member: usize) -> crate::consensus::identity::Claim {
+    stage.record_on(member).unwrap().ownership.claim
 }
 
 #[test]

@@ -2,11 +2,11 @@
 
 use super::*;
 use crate::{
-    consensus::roster::{Incarnation, Standing, Stored},
+    consensus::identity::Claim,
+    consensus::roster::{Incarnation, Standing},
     module::monitoring::problem::{Area, Cause, Problem},
     node::founding::record_place,
-    sim::roster::roster_file,
-    storage::identity_files,
+    node::stopped_member::Edit,
 };
 
 /// Longer than a lone founder listens.
@@ -149,10 +149,10 @@ fn an_init_lets_a_former_member_found_that_one_cluster_and_no_later_one() {
     let init = |stage: &mut RosterStage| {
         stage.wipe(0);
         stage.found(&ALL);
-        let proposed = Stored::decode(&stage.read_file(0, &roster_file()).unwrap()).unwrap();
+        let proposed = stage.stored_on(0).unwrap();
         let identity = proposed.roster().unwrap().identity;
         let place = record_place(&stage.settings(0)).unwrap();
-        let text = identity_files::record_proposing(&place, identity);
+        let text = place.content(Claim::Proposed(identity));
         stage.write_file(0, &place.path, text.as_bytes());
         identity
     };
@@ -280,7 +280,11 @@ fn a_cluster_of_an_older_release_serves_with_the_voters_that_it_has() {
     let mut stage = founded_without(11, &ALL, &[1, 2]);
     stage.await_leader();
     stage.kill(0);
-    stage.remove_file(0, &data("cluster/awaited-voters.txt"));
+    stage.edit_record(0, |record| {
+        if let Some(Standing::Known(roster)) = record.roster.as_mut().map(|it| &mut it.standing) {
+            roster.awaited = Default::default();
+        }
+    });
     stage.start(0);
     stage.call(1);
 }
@@ -299,21 +303,8 @@ fn forced(seed: u64, configured: &[usize]) -> RosterStage {
     stage.call(5);
     stage.settle(&ALL, &[]);
     stage.kill_each(ALL);
-    let incarnation = Incarnation::drawn(0xf0ce);
-    let roster = Roster::founded(member(0), incarnation, [].iter());
-    let identity = format!("identity={}\nstate=confirmed\nowner=0\n", roster.identity);
-    let stored = Stored {
-        incarnation,
-        standing: Standing::Known(roster),
-    };
-    stage.write_file(0, &roster_file(), &stored.encode());
-    for dir in ["cluster", "archive"] {
-        stage.write_file(
-            0,
-            &data(dir).join(identity_files::FILE_NAME),
-            identity.as_bytes(),
-        );
-    }
+    stage.run_offline(0, &Edit::Force(member(0), Incarnation::drawn(0xf0ce)));
+    stage.edit_record(0, |it| it.ownership.origin = None);
     stage.configured = configured.to_vec();
     stage.start(0);
     stage

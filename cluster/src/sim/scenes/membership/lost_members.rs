@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     consensus::roster::{Standing, Wanted},
     module::membership::settings::Mode,
-    sim::roster::roster_file,
+    node::stopped_member::Edit,
 };
 
 /// The offset of the candidate term in `node-state.dat`.
@@ -139,17 +139,20 @@ fn a_wiped_majority_elects_nobody() {
     assert_eq!((stage.roster(0), stage.roster(1)), (None, None));
 }
 
-/// The manual says to delete `roster.dat` from a restored disk image, whose votes are out of date.
+/// The manual says to run `rejoin` on a restored disk image, whose votes are out of date.
 #[test]
 fn a_member_without_its_roster_or_its_votes_returns_as_a_new_incarnation() {
     let mut stage = RosterStage::founded(4, &[0, 1, 2]);
     let votes = data("cluster").join(node_state::FILE_NAME);
-    for (at, lost) in [(0, roster_file()), (1, votes)] {
+    for at in [0, 1] {
         stage.call(5);
         stage.settle(&[0, 1, 2], &[]);
         stage.kill(at);
         let before = stage.stored_on(at).unwrap();
-        stage.remove_file(at, &lost);
+        match at {
+            0 => stage.run_offline(at, &Edit::Rejoin),
+            _ => stage.remove_file(at, &votes),
+        }
         stage.start(at);
         let after = stage.stored_on(at).unwrap();
         assert!(after.incarnation != before.incarnation && after.roster().is_none());
@@ -191,7 +194,7 @@ fn a_member_of_another_cluster_at_a_members_address_is_ignored_and_named() {
         let added = [0, 1].map(|at| Entry::added(member(at), Wanted::Voter));
         roster.entries.extend(added);
     }
-    stage.write_file(2, &roster_file(), &stored.encode());
+    stage.edit_record(2, |it| it.roster = Some(stored));
     stage.start(2);
     stage.pass(1_500 * MS);
     stage.configured = vec![0, 1];
@@ -217,7 +220,7 @@ fn a_node_with_static_members_refuses_the_files_of_a_roster() {
     let mut stage = RosterStage::founded(7, &[0]);
     stage.kill(0);
     stage.set = |settings| settings.membership.mode = Mode::Static;
-    let (settings, host) = (stage.settings(0), stage.host(0));
+    let settings = stage.settings(0);
     for _ in 0..2 {
         let service = Box::new(crate::demo::auction::Auction::new());
         let start = |builder: &mut _| add_member(builder, &settings, service);
@@ -225,6 +228,6 @@ fn a_node_with_static_members_refuses_the_files_of_a_roster() {
             stage.cluster.machines[0].start(&mut stage.cluster.simulation, &settings, start);
         assert_contains(&refusal.unwrap_err().to_string(), &["has used a roster"]);
         // `node-state.dat` alone says so too.
-        let _ = stage.cluster.simulation.remove_file(host, &roster_file());
+        stage.edit_record(0, |it| it.roster = None);
     }
 }

@@ -66,5 +66,5 @@ fn a_stop_is_not_clean_while_the_log_is_unsynced_or_the_member_is_recovering() {
     stage.run_for(100_000_000);
     stage.terminate(2);
     record_stop(&mut stage, 2);
-    assert!(stage.read_file(2, &data("cluster/clean-stop.dat")).is_err());
+    assert!(stage.record_on(2).unwrap().clean_stop.is_empty());
 }

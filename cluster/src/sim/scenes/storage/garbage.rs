@@ -30,12 +30,9 @@ fn kill_now(stage: &mut Stage, at: usize) {
     stage.cluster.observer.on_kill(at);
 }
 
-/// Returns the number of recordings in a machine's `garbage.dat`, which lists those that may have
-/// to be deleted.
+/// Returns the number of recordings in a machine's record that may have to be deleted.
 fn listed(stage: &Stage, at: usize) -> usize {
-    let path = data("cluster/garbage.dat");
-    let file = stage.read_file(at, &path);
-    (file.unwrap_or_default().len() / 24).saturating_sub(1)
+    (stage.record_on(at).unwrap_or_default().garbage.len() / 3).saturating_sub(1)
 }
 
 /// Returns the fixture and a follower that has just been restarted. The follower has an old log and
@@ -251,6 +248,29 @@ fn a_new_member_that_stops_as_it_begins_to_record_deletes_that_recording() {
     }
 }
 
+/// The slow disks make the first attempts to follow time out while their recordings begin.
+#[test]
+fn a_new_member_whose_first_attempt_to_record_is_abandoned_keeps_one_log() {
+    for write_ms in (100..=175).step_by(25) {
+        let mut stage = Stage::in_world(1, |world| {
+            world.disk.buffered_write = Delay::exactly(write_ms * MS);
+            world.disk.direct_write = world.disk.buffered_write;
+        });
+        stage.set = |it| {
+            it.cluster.context.leader_heartbeat_timeout = Nanos(1_000_000_000);
+            it.cluster.context.election_timeout = Nanos(500_000_000);
+        };
+        stage.start_all();
+        stage.call(1);
+        let leader = stage.settle();
+        stage.restart(leader);
+        for at in ALL {
+            stage.await_no_leaks(at);
+            stage.restart(at);
+        }
+    }
+}
+
 #[test]
 fn a_stale_list_deletes_no_log_after_the_loss_of_the_recording_log() {
     keeps_its_log_after(SimCluster::remove_file);
@@ -265,11 +285,11 @@ fn a_stale_list_deletes_no_log_after_the_truncation_of_the_recording_log() {
 fn keeps_its_log_after(harm: fn(&mut SimCluster, usize, &Path)) {
     let (mut stage, member) = interrupt_first_recording(false);
     let path = |name| data("cluster").join(name);
-    let stale = stage.read_file(member, &path("garbage.dat"));
+    let stale = stage.record_on(member).unwrap().garbage;
     stage.rejoin(member);
     stage.await_no_leaks(member);
     stage.kill(member);
-    stage.write_file(member, &path("garbage.dat"), &stale.unwrap());
+    stage.edit_record(member, |it| it.garbage = stale);
     for name in ["recording.log", "recording.log.copy"] {
         harm(&mut stage, member, &path(name));
     }
@@ -300,7 +320,7 @@ fn a_backup_that_is_killed_deletes_its_unfinished_copies() {
         stage.await_no_leaks(BACKUP);
         unfinished.len() >= copies
     };
-    // A copy can be listed in `garbage.dat` before its catalog entry is on disk, or only after the
+    // A copy can be listed in the record before its catalog entry is on disk, or only after the
     // recording log refers to it. A kill at such a moment leaves fewer unfinished copies than
     // wanted, so try several seeds.
     for copies in 1..=3 {
@@ -395,7 +415,12 @@ fn start_backup_on_a_full_disk(stage: &mut Stage) {
     stage.set_links(BACKUP, Act::Cut);
     stage.run_for(SECOND_NS / 20);
     kill_now(stage, BACKUP);
+    // A simulated disk reports free space even while it is full.
+    let set = std::mem::replace(&mut stage.set, |it| {
+        it.archive.server.low_storage_space_threshold.0 = u64::MAX;
+    });
     stage.start_backup();
+    stage.set = set;
     stage.run_for(SECOND_NS / 10);
     set_disk_full(stage, BACKUP, true);
     stage.set_links(BACKUP, Act::Heal);
@@ -424,14 +449,13 @@ fn a_backup_on_a_full_disk_begins_no_copy_of_a_snapshot() {
     leaks_nothing_on_a_full_disk(true);
 }
 
-/// Here, the archive refuses the recording.
 #[test]
 fn a_backup_on_a_full_disk_begins_no_copy_of_the_log() {
     leaks_nothing_on_a_full_disk(false);
 }
 
 #[test]
-fn a_copy_is_listed_once_a_full_disk_has_room_again() {
+fn a_copy_is_listed_even_on_a_full_disk() {
     let mut stage = Stage::new(1);
     stage.pieces = 1_000;
     stage.start_all();
@@ -441,10 +465,9 @@ fn a_copy_is_listed_once_a_full_disk_has_room_again() {
     set_disk_full(&mut stage, BACKUP, true);
     stage.set_links(BACKUP, Act::Cut);
     stage.run_for(SECOND_NS / 10);
-    assert_eq!(listed(&stage, BACKUP), 0);
-    set_disk_full(&mut stage, BACKUP, false);
-    stage.step_until("the copy is listed", |it| listed(it, BACKUP) == 1);
+    assert_eq!(listed(&stage, BACKUP), 1);
     kill_now(&mut stage, BACKUP);
+    set_disk_full(&mut stage, BACKUP, false);
     stage.set_links(BACKUP, Act::Heal);
     stage.back_up();
     stage.await_no_leaks(BACKUP);
@@ -499,7 +522,7 @@ fn a_backup_that_is_killed_as_its_former_copy_expires_deletes_all_of_it() {
 
 /// The service records its snapshot on another stream than the member expects, so the member's
 /// search for unreferenced recordings cannot find it, as with one of Aeron's service containers.
-/// The member must still delete it, through its entry in `garbage.dat`.
+/// The member must still delete it, through its entry in its record.
 #[test]
 fn a_member_deletes_the_unfinished_snapshot_of_a_service_on_another_stream() {
     let (mut stage, leader) = Stage::new(1).started();

@@ -1,25 +1,23 @@
 //! Members start once without some of their files, and the mistake is corrected later (09 §19.4 A).
 
-use taranis_runtime::io::Disk as _;
-
 use super::*;
-use crate::storage::missing_data::{self, MissingData};
+use crate::node::stopped_member::Edit;
 
 /// Selects files by their path below the data directory.
-type Selection = fn(&str) -> bool;
+pub(super) type Selection = fn(&str) -> bool;
 
-const ARCHIVE: Selection = |it| it.starts_with("archive/");
+pub(super) const ARCHIVE: Selection = |it| it.starts_with("archive/");
 const CLUSTER: Selection = |it| it.starts_with("cluster/");
-const BOTH: Selection = |_| true;
+pub(super) const BOTH: Selection = |_| true;
 /// The messages that [`serving`] has had answered.
-const ANSWERED: i64 = 25;
+pub(super) const ANSWERED: i64 = 25;
 
-fn keep_record(settings: &mut NodeSettings) {
+pub(super) fn keep_record(settings: &mut NodeSettings) {
     settings.membership.identity_dir = Some("/etc/taranis".into());
 }
 
 /// Returns a cluster that has purged its log, and has stored its commit position.
-fn serving() -> Stage {
+pub(super) fn serving() -> Stage {
     let (mut stage, _) = Stage::with_settings(keep_record).started();
     stage.purge(&ALL);
     stage.call(5);
@@ -29,13 +27,17 @@ fn serving() -> Stage {
 }
 
 /// Returns the paths of a member's files below the data directory.
-fn names(cluster: &SimCluster, at: usize) -> impl Iterator<Item = String> + use<> {
+pub(super) fn names(cluster: &SimCluster, at: usize) -> impl Iterator<Item = String> + use<> {
     let name = |path: PathBuf| path.strip_prefix(DATA_DIR).unwrap().display().to_string();
     cluster.paths(at).into_iter().map(name)
 }
 
 /// Removes files of a stopped member, and returns them.
-fn take(stage: &mut SimCluster, at: usize, selection: impl Fn(&str) -> bool) -> DiskImage {
+pub(super) fn take(
+    stage: &mut SimCluster,
+    at: usize,
+    selection: impl Fn(&str) -> bool,
+) -> DiskImage {
     let mut files = Vec::new();
     for path in names(stage, at).filter(|it| selection(it)).map(data) {
         files.extend(stage.read_file(at, &path).map(|it| (path.clone(), it)));
@@ -45,7 +47,7 @@ fn take(stage: &mut SimCluster, at: usize, selection: impl Fn(&str) -> bool) -> 
 }
 
 /// Puts `files` in the place of the selected ones, and returns those.
-fn swap(
+pub(super) fn swap(
     stage: &mut SimCluster,
     at: usize,
     selection: impl Fn(&str) -> bool,
@@ -59,7 +61,11 @@ fn swap(
 }
 
 /// Restarts the cluster without some files of the `wrong` members, and returns those files.
-fn start_without(stage: &mut Stage, wrong: &[usize], selection: Selection) -> Vec<DiskImage> {
+pub(super) fn start_without(
+    stage: &mut Stage,
+    wrong: &[usize],
+    selection: Selection,
+) -> Vec<DiskImage> {
     stage.kill_each(ALL);
     let taken = wrong.iter().map(|at| take(stage, *at, selection)).collect();
     stage.start_each(ALL);
@@ -75,7 +81,7 @@ fn correct(stage: &mut Stage, wrong: &[usize], selection: Selection, taken: Vec<
 }
 
 #[track_caller]
-fn assert_has_everything(stage: &mut Stage) {
+pub(super) fn assert_has_everything(stage: &mut Stage) {
     stage.settle();
     assert_eq!(stage.count(), ANSWERED);
 }
@@ -114,9 +120,12 @@ fn members_wait_for_their_recording_logs() {
 }
 
 #[test]
-fn members_with_a_roster_wait_for_their_archives_their_rosters_and_their_votes() {
+fn members_with_a_roster_wait_for_their_archives_and_their_votes() {
     assert_roster_waits_for(ARCHIVE);
-    assert_roster_waits_for(|it| it == "cluster/roster.dat");
+    assert_roster_waits_for(CLUSTER);
+    assert_roster_waits_for(|it| {
+        it == "cluster/node-state.dat" || it == "cluster/member-record.dat"
+    });
     assert_roster_waits_for(|it| it == "cluster/node-state.dat");
 }
 
@@ -175,11 +184,10 @@ fn one_member_recovers_without_a_directory_and_again_when_that_is_back() {
 /// whether there were that many.
 fn kill_at_change(stage: &mut Stage, at: usize, count: usize) -> bool {
     let names = [
-        "cluster/missing-data.dat",
         "cluster/recording.log",
         "cluster/recording.log.copy",
-        "cluster/cluster-identity.txt",
-        "archive/cluster-identity.txt",
+        "cluster/member-record.dat",
+        "archive/member-record.dat",
     ];
     let read = |stage: &Stage| names.map(|it| stage.read_file(at, &data(it)).ok());
     stage.start(at);
@@ -214,62 +222,10 @@ fn a_kill_after_any_write_of_either_start_loses_nothing() {
     }
 }
 
-/// Starts the cluster while the files whose names end in `suffix` are missing or empty on the `wrong`
-/// members. It may serve or not, and members may refuse to start.
-fn assert_survives(suffix: &str, wrong: &[usize], is_emptied: bool) {
-    let (mut stage, selection) = (serving(), |it: &str| it.ends_with(suffix));
-    stage.kill_each(ALL);
-    let taken = Vec::from_iter(
-        wrong
-            .iter()
-            .map(|at| (*at, take(&mut stage, *at, selection))),
-    );
-    for (at, files) in taken.iter().filter(|_| is_emptied) {
-        (files.iter()).for_each(|(path, _)| stage.write_file(*at, path, &[]));
-    }
-    let started = Vec::from_iter(
-        ALL.into_iter()
-            .filter(|at| stage.try_start_member(*at).is_ok()),
-    );
-    stage.pass(SECOND_NS);
-    if let Some(leader) = stage.leader() {
-        assert_eq!(stage.count_of(leader), ANSWERED);
-    }
-    stage.kill_each(started);
-    for (at, files) in taken {
-        swap(&mut stage, at, selection, files);
-    }
-    stage.start_each(ALL);
-    assert_has_everything(&mut stage);
-}
-
-#[test]
-#[ignore = "long"]
-fn no_file_that_is_missing_or_empty_for_one_start_costs_any_data() {
-    let files = names(&serving(), 0);
-    let mut failed = Vec::new();
-    for suffix in files.chain([".rec", ".sum", "identity.txt"].map(str::to_owned)) {
-        for wrong in [&ALL[2..], &ALL[1..], &ALL] {
-            for is_emptied in [false, true] {
-                let case = || assert_survives(&suffix, wrong, is_emptied);
-                if std::panic::catch_unwind(case).is_err() {
-                    failed.push(format!("{suffix} of {wrong:?}, emptied: {is_emptied}"));
-                }
-            }
-        }
-    }
-    assert_eq!(failed, [""; 0]);
-}
-
 /// Does what `taranis cluster accept-loss` does, and restarts the member.
-fn accept_loss(stage: &mut Stage, at: usize) {
+pub(super) fn accept_loss(stage: &mut Stage, at: usize) {
     stage.kill(at);
-    let (mut disk, dir) = (taranis_runtime::io::MemoryDisk::default(), data("cluster"));
-    let path = dir.join(missing_data::FILE_NAME);
-    disk.create_directory(&dir).unwrap();
-    (disk.create(&path, &stage.read_file(at, &path).unwrap(), 0)).unwrap();
-    MissingData::accept(&mut disk, &dir).unwrap();
-    stage.write_file(at, &path, &disk.read(&path).unwrap());
+    stage.run_offline(at, &Edit::AcceptLoss);
     stage.start(at);
 }
 

@@ -79,7 +79,7 @@ impl History {
     /// Starts the cluster with a mistake in some files of the `wrong` members. It may serve or not, and members
     /// may refuse to start. With the files back, it must have everything.
     fn assert_survives(&self, names: &[&str], wrong: &[usize], mistake: Mistake) {
-        let mut stage = Stage::with_settings(self.set);
+        let (mut stage, _messages) = (Stage::with_settings(self.set), Messages::capture());
         let is_hit = |it: &str| names.iter().any(|name| it.ends_with(name));
         let hit = |files: &DiskImage| {
             let mut files = files.clone();
@@ -138,6 +138,17 @@ fn try_combinations(set: fn(&mut NodeSettings), step: usize) {
 fn some_mistakes_with_one_or_two_files_cost_no_data() {
     try_combinations(keep_record, 61);
     try_combinations(with_roster, 67);
+}
+
+#[test]
+fn an_older_catalog_costs_no_data() {
+    History::of(keep_record).assert_survives(&["archive.catalog"], &ALL, Mistake::Older);
+}
+
+#[test]
+fn a_missing_catalog_with_missing_segments_costs_no_data() {
+    let names = ["archive.catalog", ".rec"];
+    History::of(keep_record).assert_survives(&names, &ALL, Mistake::Missing);
 }
 
 #[test]

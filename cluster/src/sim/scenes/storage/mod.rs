@@ -1,5 +1,6 @@
 //! Scenes with snapshots, purges, backups and damaged or lost files.
 
+mod accepted_losses;
 pub(super) mod backups;
 mod breaks;
 mod clean_stops;
@@ -8,6 +9,7 @@ mod empty_members;
 mod foreign_archives;
 mod garbage;
 mod missing_files;
+mod mistakes;
 mod released;
 pub(super) mod responses;
 mod retention;

@@ -11,7 +11,7 @@ fn members_whose_small_files_are_all_damaged_keep_their_logs() {
         stage.kill_each(0..3);
         for member in 0..3 {
             let entries = stage.entries(member);
-            for name in ["recording.log", "node-state.dat", "cluster-identity.txt"] {
+            for name in ["recording.log", "node-state.dat", "member-record.dat"] {
                 let path = data("cluster").join(name);
                 let mut file = stage.read_file(member, &path).unwrap();
                 damage(&mut file);
@@ -27,7 +27,7 @@ fn members_whose_small_files_are_all_damaged_keep_their_logs() {
 }
 
 #[test]
-fn a_vote_outlasts_a_lost_write_of_either_file_that_stores_it() {
+fn a_vote_outlasts_a_lost_write_of_any_file_that_stores_it() {
     let path = data("cluster/node-state.dat");
     let term_of = |stage: &Stage, member| {
         let file = stage.read_file(member, &path).unwrap();
@@ -35,7 +35,8 @@ fn a_vote_outlasts_a_lost_write_of_either_file_that_stores_it() {
     };
     let mut stage = Stage::new(1);
     stage.start_all();
-    for lost in [&path, &data("cluster/node-state.dat.copy")] {
+    let records = ["cluster", "archive"].map(|it| data(it).join("member-record.dat"));
+    for lost in [&path, &records[0], &records[1]] {
         let leader = stage.settle();
         let (voter, before) = ((leader + 1) % 3, term_of(&stage, leader));
         let old = stage.read_file(voter, lost).unwrap();

@@ -87,18 +87,14 @@ fn a_member_that_returns_at_a_lower_level_trusts_its_synced_run_and_no_later_one
     assert!(!is_whole_after_power_cut(&mut stage, 2));
 }
 
-/// An operator deletes that record after restoring a copy, and before Aeron runs on the directories.
+/// `rejoin` removes that note after a copy has been restored.
 #[test]
 fn after_a_clean_stop_only_its_record_vouches_for_a_member() {
     let (mut stage, _) = written_back(synced);
     stage.terminate(2);
     record_stop(&mut stage, 2);
     let host = stage.host(2);
-    let place = stage.simulation.place("operator", host);
-    place
-        .disk()
-        .remove(&data("cluster/clean-stop.dat"))
-        .unwrap();
+    stage.edit_record(2, |it| it.clean_stop.clear());
     SimAction::WriteBack(host).apply(&mut stage.simulation);
     assert!(!is_whole_after_power_cut(&mut stage, 2));
 }

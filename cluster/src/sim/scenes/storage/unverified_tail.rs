@@ -138,6 +138,17 @@ fn a_frame_checksum_decides_between_two_unverified_copies() {
     wait_for_all_messages(&mut scene, &[0, 1]);
 }
 
+/// A frame's checksum omits its header, so only the comparison finds this.
+#[test]
+fn damaged_flags_in_the_tail_lose_no_message() {
+    let mut scene = scene_with(synced);
+    let (tail, member) = (append_unverified_tail(&mut scene), scene.leader);
+    let (position, _) = frames(&scene, member, &tail)[0];
+    scene.damage_log(member, position + 5, FileDamage::Bytes(&[0]));
+    scene.stage.start_each(ALL);
+    wait_for_all_messages(&mut scene, &ALL);
+}
+
 #[test]
 fn a_damaged_frame_length_does_not_move_the_end_of_the_log() {
     for (is_last, change) in [(true, 64), (true, -32), (false, 64)] {

@@ -152,10 +152,8 @@ fn lines_of(project: &Project, command: &str, label: &str) -> Vec<String> {
 }
 
 fn assert_no_complaint(log: &str) {
-    // The record of a clean stop is valid only for the original files, and not for a copy.
-    let mut lines = log.lines().filter(|it| !it.contains("clean-stop.dat"));
     let is_complaint = |line: &str| line.contains("differ") || line.contains("damaged");
-    assert!(!lines.any(is_complaint), "{log}");
+    assert!(!log.lines().any(is_complaint), "{log}");
 }
 
 /// A member answers no query if its state differs from the digests that the release has stored.

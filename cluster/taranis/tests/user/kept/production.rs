@@ -1,6 +1,6 @@
 //! Checks that production clusters in the formats 6 to 8 continue with their settings, keys and data.
 
-use std::{fs, os::unix::fs::PermissionsExt as _};
+use std::{collections::BTreeSet, fs, os::unix::fs::PermissionsExt as _};
 
 use taranis_runtime::testing::kept;
 
@@ -50,11 +50,13 @@ fn the_log_and_each_snapshot_of_8ae8805c_replay_to_the_same_output_and_state() {
     assert_replays("kept-8", FORMAT_8, 2, TRANSCRIPT_8);
 }
 
-/// Returns the lines of a member's `roster.dat` with its incarnation and its cluster's identity.
-fn identities(project: &Project, id: usize) -> Vec<String> {
-    let roster = project.read(&format!("node-{id}/cluster/roster.dat"));
-    let lines = roster.lines().map(str::to_owned);
-    lines.filter(|it| it.starts_with('i')).collect()
+/// Returns the lines with a member's incarnation and its cluster's identity, before or after the migration.
+fn identities(project: &Project, id: usize) -> BTreeSet<String> {
+    let read = |name| fs::read(project.disk.join(format!("node-{id}/cluster/{name}")));
+    let file = read("roster.dat").or_else(|_| read("member-record.dat"));
+    let text = String::from_utf8(file.unwrap()).unwrap();
+    let is_name = |it: &&str| it.starts_with("incarnation=") || it.starts_with("identity=");
+    text.lines().filter(is_name).map(str::to_owned).collect()
 }
 
 #[test]
@@ -111,7 +113,7 @@ fn continue_with(packed: &[u8], transcript: &str, go_on: fn(&Project)) {
         assert!(
             fs::read_to_string(record.unwrap())
                 .unwrap()
-                .contains(&before[1])
+                .contains(before.first().unwrap())
         );
     }
 }
