@@ -129,7 +129,7 @@ impl ModuleFiles {
     #[inline]
     fn carry_parts(&mut self) {
         let record = &mut self.record;
-        // A vote is also in `node-state.dat`, so it waits for two syncs side by side and no more.
+        // A vote is also in `node-state.dat`, so one copy of the record is enough for it.
         record.carry_into_first(&mut self.votes, |record, it| record.votes = it);
         record.carry(&mut self.identity.part, |record, it| record.ownership = it);
         record.carry(&mut self.missing.part, |record, it| record.lack = it);

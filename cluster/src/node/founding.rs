@@ -80,13 +80,23 @@ pub(super) fn evidence(
         Some(Evidence::Unavailable(cause))
     } else {
         let cause = "it has no writable membership.identity_dir";
-        (!can_record && pointer.is_none()).then_some(Evidence::Unavailable(cause))
+        let has_place = can_record || pointer.is_some_and(DataPointer::prepare);
+        (!has_place).then_some(Evidence::Unavailable(cause))
     }
 }
 
 /// Returns the record which shows that a member has had a cluster.
 fn find_record(settings: &NodeSettings, disk: &dyn Disk) -> Option<PathBuf> {
     Some(record_place(settings)?.find(disk)?.0)
+}
+
+/// Returns why a member must found no cluster, if its data may be in another directory.
+pub(crate) fn hidden_data(settings: &NodeSettings) -> Option<String> {
+    Some(format!(
+        "its data is in another directory, or on a volume that is not mounted. Check cluster.dir, or \
+         delete {} to found a new, empty cluster",
+        data_pointer(settings)?.find()?.display()
+    ))
 }
 
 /// Returns whether a node's directories have a file of any cluster.
@@ -107,6 +117,9 @@ pub fn why_init_is_not_needed(settings: &NodeSettings) -> Option<String> {
     }
     if has_traces(&context.dir, archive_dir) {
         return Some("its directories are in use already".to_owned());
+    }
+    if let Some(cause) = hidden_data(settings) {
+        return Some(cause);
     }
     Some(format!(
         "it has been a member of one. To found a new, empty cluster, delete {} and repeat this \

@@ -208,6 +208,25 @@ fn a_survivor_that_drops_a_majority_must_accept_the_loss_and_becomes_another_clu
     assert_ne!(await_identity(&nodes, &[0]), former);
 }
 
+#[test]
+fn dropping_one_member_after_the_other_needs_an_accepted_loss() {
+    let mut nodes = Nodes::start("node-two-steps", 3, &[]);
+    nodes.await_first_leader();
+    (0..3).for_each(|id| nodes.kill(id));
+    let config = fs::read_to_string(nodes.config(0)).unwrap();
+    let all = members_line(&config).split('"').nth(1).unwrap();
+    let entries = Vec::from_iter(all.split('|'));
+    for (kept, command, code) in [
+        (2, "accept-members --accept-loss", 0),
+        (1, "accept-members", 1),
+    ] {
+        let listed = config.replace(all, &entries[..kept].join("|"));
+        fs::write(nodes.config(0), listed).unwrap();
+        let output = output_of_stopped(&nodes, 0, command);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+    }
+}
+
 fn swap(one: &Path, other: &Path) {
     let aside = one.with_extension("aside");
     for (from, to) in [(one, &*aside), (other, one), (&*aside, other)] {

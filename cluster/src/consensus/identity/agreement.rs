@@ -16,11 +16,11 @@
 //! 3. A member confirms its proposal when all the others hold it too, or when one has confirmed it.
 //! 4. A member adopts an identity that a majority, or every other member, has confirmed. A settled
 //!    member with no identity also adopts a confirmed identity if it knows of only one.
-//! 5. A confirmed identity never changes. A member that has a proposal or an identity ignores those
-//!    that have confirmed another.
+//! 5. Only an accepted loss replaces a confirmed identity (I 12). A member that has a proposal or an
+//!    identity ignores those that have confirmed another.
 //! 6. A member that has neither and learns of two identities ignores both groups until rule 4 applies.
 //!
-//! **A cluster never confirms two identities.** An identity is first confirmed by rule 3, so every
+//! **These rules never confirm two identities.** An identity is first confirmed by rule 3, so every
 //! member has had it on disk. A second one would also have to be on every disk as a proposal, and a
 //! disk holds only one proposal. Every member would have to lose its files in between.
 //!

@@ -76,7 +76,9 @@ impl Component for BackupQueries {
             needs.control.state(),
             ModuleState::Suspended | ModuleState::Snapshot
         );
-        let is_settled = needs.election.is_closed() && (needs.control.is_active() || is_paused);
+        let is_settled = needs.election.is_closed()
+            && (needs.control.is_active() || is_paused)
+            && !needs.peers.identity.is_renewing();
         if !is_settled || needs.comparison.is_unfit() || here.term_history.last().is_none() {
             return Ok(0);
         }

@@ -158,7 +158,9 @@ impl IdentityFilter {
         let own = self.claim.confirmed().or_else(|| self.claim.proposed());
         let former = Identity::new(message.former.cast_unsigned());
         // Static members that `accept-members` has dropped stay another cluster.
-        let is_member = self.of_roster.is_some() || message.member_ids == self.member_ids;
+        let is_blank = self.sender.is_some_and(|it| it.is_blank);
+        let is_member =
+            self.of_roster.is_some() || is_blank || message.member_ids == self.member_ids;
         if let (Some(own), Some(theirs), Some(former), true) = (
             own.or(self.of_roster),
             trailer.and_then(|it| it.identity),
@@ -240,6 +242,9 @@ impl IdentityFilter {
         let is_admitted = self.check(member_id, identity, origin, introduction, faults);
         if is_admitted {
             (self.renewal).hear(member_id, has_accepted_loss, self.now_ns);
+        } else {
+            // The sender may have the identity of an earlier winner, which was killed.
+            self.renewal.must_announce = self.renewal.succession.is_some();
         }
         is_admitted
     }
@@ -428,7 +433,8 @@ impl IdentityFilter {
         if !files.is_idle() {
             return false;
         }
-        if files.claim() != self.claim {
+        let has_renewed = files.succession() != self.renewal.succession;
+        if files.claim() != self.claim || has_renewed {
             (self.claim, self.origin, self.is_awaited) = (files.claim(), files.origin(), true);
             self.renewal.on_stored(files.succession());
             if let Some(identity) = self.successor() {

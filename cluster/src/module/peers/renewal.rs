@@ -30,6 +30,8 @@ pub(super) struct Renewal {
     pub(super) succession: Option<Succession>,
     /// Whether a member still has the former identity, and must learn of the new one.
     pub(super) must_announce: bool,
+    /// The last term of this member's log, as far as known.
+    last_term: i64,
 }
 
 impl Renewal {
@@ -60,7 +62,8 @@ impl Renewal {
     pub(super) fn on_announced(&mut self, own: Identity, theirs: Identity, succession: Succession) {
         let is_later = |it: Succession| it.former == succession.former && it.term < succession.term;
         let replaces_own = own == succession.former || self.succession.is_some_and(is_later);
-        if self.step.is_none() && own != theirs && replaces_own {
+        if self.step.is_none() && own != theirs && replaces_own && self.last_term < succession.term
+        {
             self.step = Some(RenewalStep::Adopt(theirs, succession));
         }
     }
@@ -74,6 +77,7 @@ impl Renewal {
         last_term: i64,
         random: impl FnOnce() -> u64,
     ) -> Option<(Identity, Succession)> {
+        self.last_term = last_term;
         let successor = match self.step? {
             RenewalStep::Draw(succession) => Some((Identity::drawn(random()), succession)),
             RenewalStep::Adopt(identity, it) => (last_term < it.term).then_some((identity, it)),
@@ -133,6 +137,9 @@ mod tests {
             renewal.on_announced(Identity::drawn(own), Identity::drawn(2), after(1, 7));
             let expected = adopts.then_some((Identity::drawn(2), after(1, 7)));
             assert_eq!(renewal.take_successor(last_term, || 3), expected);
+            assert_eq!(renewal.step.is_some(), adopts);
+            // A member that stays apart does not fall silent at each announcement.
+            renewal.on_announced(Identity::drawn(own), Identity::drawn(2), after(1, 7));
             assert_eq!(renewal.step.is_some(), adopts);
         }
     }

@@ -133,17 +133,20 @@ pub(crate) fn decide(
     let standing = record.roster.as_ref().map(|it| it.standing.clone());
     let listed =
         matches!(standing, None | Some(Standing::Static)).then(|| wanted.members.id_text());
-    if let (Some(listed), Some(stored)) = (&listed, record.member_ids.take())
+    if let (Some(listed), Some(stored)) = (&listed, record.member_ids.clone())
         && has_log
         && *listed != stored
     {
         let listed = listed.clone();
         return Err(Refusal::OtherMembers { listed, stored });
     }
-    record.member_ids = listed;
     if found.shows_missing_data(wanted) {
         record.note_lack(found.state.map_or(0, |it| it.commit));
     }
+    let lacks_data = record.lack.as_ref().is_some_and(|it| !it.is_accepted);
+    // The ids stay for files that may return.
+    let stays = lacks_data && listed.is_some() || standing == Some(Standing::Blank);
+    record.member_ids = record.member_ids.take().filter(|_| stays).or(listed);
     let amendment = Amendment {
         votes: record.votes.unwrap_or(Votes::NONE),
         has_lost_cache: found.state.is_some_and(|it| it.has_lost_cache),
@@ -155,7 +158,7 @@ pub(crate) fn decide(
     let condition = match standing {
         Some(_) if is_founder => Condition::Founder,
         Some(Standing::Blank) => Condition::Blank,
-        _ if record.lack.as_ref().is_some_and(|it| !it.is_accepted) => Condition::LacksData,
+        _ if lacks_data => Condition::LacksData,
         _ if found.log == FoundLog::Terms && votes.is_some_and(|it| !it.is_impaired) => {
             Condition::Whole
         }
@@ -211,6 +214,11 @@ fn choose_roster(
     drawn: Incarnation,
 ) {
     let mut found = record.roster.take();
+    // A node that has given a roster up is no static member, whatever its votes look like.
+    let may_be_static = has_log && record.former_roster.is_none();
+    // A static member's votes may have been missing at its first start with a roster.
+    let are_static_back = may_be_static && state.is_some_and(|it| it.format == Format::Static);
+    found.take_if(|it| it.standing == Standing::Blank && are_static_back);
     let format = state.map(|it| it.format_beside(found.is_some()));
     let voted_term = state.filter(|_| format == Some(Format::Roster));
     let are_votes_back =
@@ -218,8 +226,6 @@ fn choose_roster(
     if let Some(former) = record.former_roster.take_if(are_votes_back) {
         found = Some(former.stored);
     }
-    // A node that has given a roster up is no static member, whatever its votes look like.
-    let may_be_static = has_log && record.former_roster.is_none();
     let stored = Stored::at_start(found.clone(), format, may_be_static, drawn);
     if let Some(given_up) = found.filter(|it| it.standing != Standing::Blank)
         && stored.standing == Standing::Blank

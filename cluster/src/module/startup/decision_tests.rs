@@ -308,3 +308,28 @@ fn older_votes_do_not_bring_a_roster_back() {
         Condition::Blank
     );
 }
+
+#[test]
+fn a_static_member_keeps_its_standing_and_its_ids_for_files_that_return() {
+    let sound = sound(Mode::Static);
+    for (mode, change, standing) in [
+        (Mode::Roster, CLASSES[0][0], Some(Standing::Static)),
+        (Mode::Roster, CLASSES[2][0], Some(Standing::Static)),
+        (Mode::Static, CLASSES[2][0], None),
+    ] {
+        for ids in ["0,1", "0,1,2"] {
+            let mut found = sound.clone();
+            found.record.member_ids = Some(ids.to_owned());
+            change(&mut found);
+            let record = decided(&found, &settings(mode)).unwrap().record;
+            let returned = Findings {
+                record,
+                ..sound.clone()
+            };
+            let start = decided(&returned, &settings(mode)).ok();
+            let expected = (ids == "0,1").then(|| standing.clone());
+            let found = start.map(|it| it.record.roster.map(|it| it.standing));
+            assert_eq!(found, expected, "{mode:?}, {ids}");
+        }
+    }
+}

@@ -29,7 +29,11 @@ use crate::{
         roster::{Incarnation, Roster, Standing, Stored},
     },
     module::membership::settings::Mode,
-    node::{NodeSettings, checks::file_systems::LOST_AND_FOUND, founding::allow_successor},
+    node::{
+        NodeSettings,
+        checks::file_systems::LOST_AND_FOUND,
+        founding::{allow_successor, hidden_data},
+    },
     storage::{
         node_state::{self, Format},
         record::{self, Found, Record},
@@ -125,6 +129,9 @@ impl<'a> StoppedMember<'a> {
                  so member {id} must not. Start the members without this command"
             )));
         }
+        if let Some(cause) = hidden_data(settings) {
+            return Err(refused(format!("member {id} founds no cluster: {cause}")));
+        }
         let directories = directories_of(settings);
         let both = [directories.cluster, directories.archive];
         // A directory with a lock file may be in use, which is the more helpful error.
@@ -209,13 +216,19 @@ impl<'a> StoppedMember<'a> {
         let is_dropped = |id: &&&str| !ids.split(',').any(|it| it == **id);
         let dropped = Vec::from_iter(former.iter().filter(is_dropped).copied());
         let mut done = format!("member {id} belongs to the members {ids}");
-        if dropped.len() > former.len() / 2 {
+        // Until it has run with the former members, those of an earlier list may still be a majority.
+        let is_unsettled = record.votes.is_some_and(|it| it.is_impaired);
+        if dropped.len() > former.len() / 2 || is_unsettled && !dropped.is_empty() {
             if !accepts_loss {
                 return Err(refused(format!(
-                    "nothing was changed, because the members {} are a majority of the former ones. They \
+                    "the members {} {} a majority of the former ones. They \
                      may have answered requests that the others lack, and can go on as a cluster of their \
                      own. Make sure that they never run again, and then add --accept-loss",
-                    dropped.join(",")
+                    dropped.join(","),
+                    match dropped.len() > former.len() / 2 {
+                        true => "are",
+                        false => "may be part of",
+                    }
                 )));
             }
             self.write(&Edit::Renew)?;

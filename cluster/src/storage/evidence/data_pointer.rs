@@ -53,6 +53,11 @@ impl DataPointer {
         is_hidden.then_some(&self.path)
     }
 
+    /// Returns whether the file can be written. This function blocks.
+    pub(crate) fn prepare(&self) -> bool {
+        super::can_write(&mut OsDisk, &self.path)
+    }
+
     /// Points to the member's directory, and removes the pointers to deleted data. This function blocks.
     pub(crate) fn write(&self) -> io::Result<()> {
         let state_dir = self.path.parent().unwrap_or(&self.path);

@@ -105,13 +105,7 @@ impl IdentityRecord {
 
     /// Creates the file's directory if necessary, and returns whether the file can be written. This function blocks.
     pub(crate) fn prepare(&self, disk: &mut dyn Disk) -> bool {
-        let probe = whole_file::suffixed(&self.place.path, ".tmp");
-        self.found.is_some()
-            || (self.place.path.parent()).is_some_and(|it| disk.create_directory(it).is_ok())
-                && (disk.remove(&probe))
-                    .and_then(|()| disk.create(&probe, &[], 0))
-                    .and_then(|()| disk.remove(&probe))
-                    .is_ok()
+        self.found.is_some() || super::can_write(disk, &self.place.path)
     }
 
     /// Returns the file's path, if it existed at the start.

@@ -3,7 +3,11 @@
 mod data_pointer;
 mod identity_record;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+
+use taranis_runtime::io::Disk;
+
+use super::whole_file;
 
 pub(crate) use self::{
     data_pointer::DataPointer,
@@ -17,4 +21,15 @@ pub(crate) enum Evidence {
     File(PathBuf),
     /// Its earlier runs may have left no such file, for this reason.
     Unavailable(&'static str),
+}
+
+/// Creates the directory of `path` if necessary, and returns whether a file can be written there. This function
+/// blocks.
+fn can_write(disk: &mut dyn Disk, path: &Path) -> bool {
+    let probe = whole_file::suffixed(path, ".tmp");
+    (path.parent()).is_some_and(|it| disk.create_directory(it).is_ok())
+        && (disk.remove(&probe))
+            .and_then(|()| disk.create(&probe, &[], 0))
+            .and_then(|()| disk.remove(&probe))
+            .is_ok()
 }

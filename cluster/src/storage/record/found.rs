@@ -95,11 +95,13 @@ impl Version {
             return self.head.sequence > cluster.head.sequence;
         }
         let stamp = |it: &Stored| it.roster().map(|roster| roster.stamp);
+        let has_cluster = |it: &Self| it.record.ownership.claim.confirmed().is_some();
         match (&self.record.roster, &cluster.record.roster) {
             (Some(own), Some(other)) if own.incarnation == other.incarnation => {
                 stamp(own).zip(stamp(other)).is_some_and(|it| it.0 > it.1)
             }
-            _ => false,
+            // A start without both volumes has left a record of no cluster.
+            _ => has_cluster(self) && !has_cluster(cluster),
         }
     }
 }

@@ -352,13 +352,13 @@ fn each_release_reads_the_packs_of_the_other_and_repeats_its_outcomes() {
     take_snapshot(&cluster.nodes, &ALL, 0);
     gateway.bid(&cluster.nodes, 5_000);
 
-    // Member 1 goes back to the release, and leads.
-    cluster.nodes.terminate(1);
-    let logged = cluster.nodes.log(1).len();
-    start_released(&mut cluster.nodes, 1, &released);
+    // The release takes the outcomes from its snapshot, and leads.
+    cluster.nodes.terminate(2);
+    let logged = cluster.nodes.log(2).len();
+    start_released(&mut cluster.nodes, 2, &released);
     cluster.await_roles(&ALL, &[]);
-    assert!(cluster.nodes.log(1)[logged..].contains("starts from a snapshot"));
-    make_leader(&cluster.nodes, 1);
+    assert!(cluster.nodes.log(2)[logged..].contains("starts from a snapshot"));
+    make_leader(&cluster.nodes, 2);
     gateway.bid(&cluster.nodes, 5_000);
     gateway.lose_answers(&cluster.nodes);
     gateway.bid(&cluster.nodes, 5_000);

@@ -426,6 +426,10 @@ fn the_release_refuses_an_activation_and_a_later_snapshot() {
         // The release runs its example only where no other service has left its mark file.
         let mark = nodes.cluster_dir(0).join("cluster-mark-service-0.dat");
         fs::remove_file(mark).unwrap();
+        // Otherwise it would refuse the directories before it has read the log.
+        for directory in [nodes.cluster_dir(0), nodes.archive_dir(0)] {
+            fs::remove_dir_all(directory.join("taranis.lock")).unwrap();
+        }
         start_released(nodes, 0, &released);
     });
 }

@@ -421,13 +421,14 @@ impl MemberStatus {
                 let mut detail = "it has no roster, and its log says what it waits for; check that the others run and trust its key".to_owned();
                 // A member that does not answer may have the cluster.
                 if all_answer {
-                    detail += "; a new cluster needs membership.founder, or `taranis cluster init` with one node's settings; a restored one needs `force`";
+                    detail += "; if it has had data, check cluster.dir and its mount; a new cluster needs membership.founder, or `taranis cluster init` with one node's settings; a restored one needs `force`";
                 }
                 Health::new("not a member", &detail)
             }
-            (Some(_), _) if roster_role == MemberRole::Outside => {
-                Health::new("not a member", "it has not been added, or has been removed")
-            }
+            (Some(_), _) if roster_role == MemberRole::Outside => Health::new(
+                "not a member",
+                "it has not been added, has been removed, or waits for a leader to join again",
+            ),
             (Some(report), _) => match health_of(report, leader, target).with_warnings(report) {
                 health if health.is_healthy() && roster_role == MemberRole::Joining => {
                     Health::new("joining", "it awaits its promotion")
