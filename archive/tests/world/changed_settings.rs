@@ -31,6 +31,18 @@ impl World {
         self.until_recorded(0, publication.position());
         publication.position()
     }
+
+    /// Records three frames, kills the archive, and zeroes the end of the last. Returns the end of each.
+    fn tear_last_frame(&mut self) -> Vec<i64> {
+        let (mut publication, ..) = self.record();
+        let ends = self.fill(&mut publication, &[992; 3]);
+        self.until_recorded(0, ends[2]);
+        self.kill_archive_after(0);
+        let mut segment = self.read(&self.archive_file("0-0.rec"));
+        segment[ends[2] as usize - 512..][..512].fill(0);
+        self.put_file(Path::new("0-0.rec"), &segment);
+        ends
+    }
 }
 
 #[test]
@@ -67,21 +79,23 @@ fn a_run_at_level_0_is_not_taken_for_the_synced_run_before_it() {
 }
 
 /// Aeron stamps no recording, and leaves `archive-run.dat` alone. The power failure takes the mark file.
+/// An archive that has no sector checksums stamps nothing either, so its file counts.
 #[test]
-fn another_programs_run_is_not_taken_for_a_synced_one_although_the_mark_file_is_lost() {
-    let mut world = World::at_sync_level(1).with_checksums(true);
-    let (host, dir) = (world.host, world.storage.dir.clone());
-    let run = world
-        .simulation
-        .read_file(host, &dir.join("archive-run.dat"));
-    world.set("file_sync_level", "0");
-    let mut world = world.with_checksums(false);
-    for (name, bytes) in [("archive-run.dat", run.unwrap()), ("9-0.sum", Vec::new())] {
-        (world.simulation.write_file(host, &dir.join(name), &bytes)).unwrap();
+fn another_programs_run_is_not_judged_by_the_one_before_although_the_mark_file_is_lost() {
+    for has_had_sums in [true, false] {
+        let mut world = World::new(1).with_checksums(false);
+        let run = world.read(&world.archive_file("archive-run.dat"));
+        world.set("record_checksum", "CRC-32C");
+        let mut world = world.with_checksums(false);
+        let ends = world.tear_last_frame();
+        world.put_file(Path::new("archive-run.dat"), &run);
+        if has_had_sums {
+            world.put_file(Path::new("9-0.sum"), &[]);
+        }
+        SimAction::WriteBack(world.host).apply(&mut world.simulation);
+        world.lose_power();
+        assert_eq!(world.stop(), ends[2 - usize::from(has_had_sums)]);
     }
-    world.record_without_write_back();
-    world.lose_power();
-    assert!(world.recovered[0].is_uncertain);
 }
 
 #[test]
@@ -105,13 +119,7 @@ fn a_torn_frame_is_found_by_the_checksum_that_its_run_had() {
     let mut world = World::with(Settings::seeded(1), |it| {
         it.set("record_checksum", "CRC-32C").unwrap();
     });
-    let (mut publication, ..) = world.record();
-    let ends = world.fill(&mut publication, &[992; 3]);
-    world.until_recorded(0, ends[2]);
-    world.kill_archive_after(0);
-    let mut segment = world.read(&world.archive_file("0-0.rec"));
-    segment[ends[2] as usize - 512..][..512].fill(0);
-    world.put_file(Path::new("0-0.rec"), &segment);
+    let ends = world.tear_last_frame();
     SimAction::WriteBack(world.host).apply(&mut world.simulation);
     world.set("record_checksum", "");
     world.lose_power();
