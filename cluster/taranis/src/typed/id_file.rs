@@ -228,6 +228,11 @@ impl IdFile {
                     "it cannot be replaced, so a clean end will not be stored: {error}"
                 ));
             }
+            Err(error) if error.kind() == ErrorKind::ResourceBusy => {
+                let cause =
+                    "it is a mount point, so it cannot be replaced. Mount its directory instead";
+                return Err(error_of(&self.path, cause));
+            }
             Err(error) => return Err(fail(error)),
         }
         Ok(())
