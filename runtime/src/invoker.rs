@@ -1,8 +1,10 @@
 //! The `Invoker`, which runs a set of agents on one thread, in a loop that the caller drives.
 
 use std::{
+    any::Any,
     io, mem,
     os::fd::{AsFd as _, BorrowedFd},
+    panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
     thread::{self, Thread},
     time::Duration,
@@ -365,12 +367,26 @@ impl Invoker {
         self.group()?.next_wake_ns()
     }
 
-    /// Drops everything without closing it, after a panic on this thread. The agents are dropped
-    /// first, so that anything that waits for one of them notices that it is gone.
-    pub(crate) fn abandon(mut self) {
+    /// Calls `run`, and returns `None` if an agent has panicked. That stops the node in the name of `thread`, and as
+    /// with a kill, these agents are not closed.
+    #[inline]
+    pub fn guarded<T>(&mut self, thread: &str, run: impl FnOnce(&mut Self) -> T) -> Option<T> {
+        let result = catch_unwind(AssertUnwindSafe(|| run(self)));
+        result.map_err(|panic| self.abandon(thread, &*panic)).ok()
+    }
+
+    #[cold]
+    fn abandon(&mut self, thread: &str, panic: &(dyn Any + Send)) {
+        let text = panic.downcast_ref::<&str>().copied();
+        let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+        (self.control.halt).request(
+            thread,
+            &format!("panicked: {}", text.unwrap_or("no message")),
+        );
         if let Some(group) = self.group_mut() {
             group.abandon_agents();
         }
+        self.state = State::Ended;
     }
 
     /// Returns whether shutdown may abandon this thread, because all of its agents can block and

@@ -2,9 +2,7 @@
 //! holds one thread's agents and runs their duty cycles.
 
 use std::{
-    any::Any,
     hint, io, mem,
-    panic::{AssertUnwindSafe, catch_unwind},
     sync::Once,
     thread::{self, JoinHandle},
     time::Duration,
@@ -93,7 +91,6 @@ impl Runners {
     /// # Errors
     /// Fails if the thread cannot be spawned.
     pub fn start(&mut self, plan: ThreadPlan, invoker: Invoker) -> io::Result<()> {
-        let halt = self.halt.clone();
         let name = plan.name.clone();
         let (clock, may_be_left) = (invoker.clock().clone(), invoker.may_be_left());
         let (unpinned, reserved) = (pin::unpinned_mask(), self.reserved.clone());
@@ -102,7 +99,7 @@ impl Runners {
             if plan.core.is_none() {
                 pin::keep_off_cores(&reserved);
             }
-            run(plan, invoker, &halt);
+            run(&plan, invoker);
         })?;
         self.threads.push(RunnerThread {
             thread,
@@ -242,17 +239,9 @@ fn place(plan: &ThreadPlan, unpinned: Option<pin::Mask>, reserved: &[Core]) {
     }
 }
 
-/// The body of a runner thread. A panic stops the node, and as with a kill, this thread's agents
-/// are not closed.
-fn run(plan: ThreadPlan, mut invoker: Invoker, halt: &Halt) {
-    let looped = catch_unwind(AssertUnwindSafe(|| run_loop(&mut invoker, plan.idle)));
-    if let Err(panic) = looped {
-        halt.request(
-            &plan.name,
-            &format!("panicked: {}", text_of(panic.as_ref())),
-        );
-        invoker.abandon();
-    }
+/// The body of a runner thread.
+fn run(plan: &ThreadPlan, mut invoker: Invoker) {
+    invoker.guarded(&plan.name, |it| run_loop(it, plan.idle));
 }
 
 fn run_loop(invoker: &mut Invoker, mut idle: IdleStrategy) {
@@ -276,12 +265,6 @@ fn run_loop(invoker: &mut Invoker, mut idle: IdleStrategy) {
             Pause::Park(ns) => invoker.sleep(ns),
         }
     }
-}
-
-fn text_of(panic: &(dyn Any + Send)) -> &str {
-    let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))
-        .unwrap_or("no message")
 }
 
 #[cfg(test)]

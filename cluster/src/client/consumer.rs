@@ -138,7 +138,7 @@ impl Consumer {
     /// - [`ClusterError::UnknownCursor`], once each member has refused the cursor or has not answered.
     /// - [`ClusterError::OutputPurged`], once all members have refused the cursor, or after
     ///   `request_timeout` if some do not answer.
-    /// - [`ClusterError::QueryRejected`] if the service refuses this client.
+    /// - [`ClusterError::NotPermitted`] if the service refuses this client.
     /// - The errors of [`ClusterClient::poll`] and [`ClusterClient::poll_query`], except for timeouts
     ///   and for members that have been removed or have lost their hostnames.
     pub fn poll(
@@ -165,7 +165,7 @@ impl Consumer {
             }
             match answer.and_then(|it| subscription.on_chunk(it.bytes, member_id, &mut handler)) {
                 Ok(()) => {}
-                Err(error @ ClusterError::QueryRejected { .. }) => {
+                Err(error) if error.refusal().is_some() => {
                     subscription.first_id = None;
                     return Err(error);
                 }

@@ -37,9 +37,6 @@ const fn limit_of(refused: Refused) -> &'static str {
     }
 }
 
-/// What precedes a service's own reason in the error event for a rejected message.
-pub(crate) const REJECTED: &str = "the service rejected it: ";
-
 /// An error of the cluster client.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -107,6 +104,34 @@ pub enum ClusterError {
     #[error("the cluster can't answer: {detail}")]
     Unanswerable {
         /// The reason that the cluster gave.
+        detail: String,
+    },
+    /// The service has refused a request with a [`Rejection`](crate::service::Rejection).
+    #[error("the service rejected the request: {reason}")]
+    #[non_exhaustive]
+    Rejected {
+        /// The service's reason. It has under 1,000 characters, and `?` in place of each that is not ASCII.
+        reason: String,
+    },
+    /// A typed client's messages are those of an earlier or a later version than the cluster takes. The service has
+    /// not seen this one.
+    #[error("{detail}")]
+    OtherVersion {
+        /// The two versions, and the place at which their types differ.
+        detail: String,
+    },
+    /// A typed service cannot decode a request or a query, or that would cost too much. It has not seen it.
+    #[error("the cluster refused a message: {detail}")]
+    #[non_exhaustive]
+    Undecodable {
+        /// What is wrong with the bytes.
+        detail: String,
+    },
+    /// The service does not let this client consume its output.
+    #[error("{detail}")]
+    #[non_exhaustive]
+    NotPermitted {
+        /// What the client may not do.
         detail: String,
     },
     /// A blocking client holds too many messages that have arrived during its queries. None is lost.
@@ -252,12 +277,10 @@ impl From<Malformed> for ClusterError {
 }
 
 impl ClusterError {
-    /// Returns the reason without any prefix, if the request or the query has been rejected. The reason for a request
-    /// has under 1,000 characters, and `?` in place of each that is not ASCII.
+    /// Returns the service's own reason, if it has rejected the request or the query.
     pub fn rejection(&self) -> Option<&str> {
         match self {
-            Self::Unanswerable { detail } => detail.strip_prefix(REJECTED),
-            Self::QueryRejected { detail } => Some(detail),
+            Self::Rejected { reason } | Self::QueryRejected { detail: reason } => Some(reason),
             _ => None,
         }
     }

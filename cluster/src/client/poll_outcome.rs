@@ -1,24 +1,24 @@
 //! Dispatch of egress messages, which separates those for the application from the events that the
 //! session handles itself (08 §4.5).
 
-use taranis_runtime::sbe::Malformed;
+use taranis_runtime::sbe::{Decode as _, Malformed, Message as _};
 use taranis_transport::log::{Action, Fragment};
 
 use super::{
     admin::AdminResponse,
     egress::Egress,
-    session::{
-        SessionInfo, numbering::Numbering, resumption::Resumption, unconfirmed::Unconfirmed,
-    },
+    replies::Replies,
+    session::{SessionInfo, numbering::Numbering, unconfirmed::Unconfirmed},
 };
 use crate::consensus::codecs::{
     EgressMessage, EventCode,
     callers::ResponseTag,
     pack::Pack,
-    resumption::AnswersPending,
+    resumption::{AnswersPending, ResumeToken},
     session::SessionMessage,
     transfer::{HandingOver, Invitation},
 };
+use crate::consensus::types::Notification;
 
 /// The results of one egress poll, other than the messages passed to the application.
 #[derive(Default)]
@@ -26,6 +26,8 @@ pub(crate) struct PollOutcome {
     pub(super) change: Option<Change>,
     pub(super) malformed: Option<Malformed>,
     pub(super) deferral: Deferral,
+    /// A token for the session to take before the next message.
+    pub(super) token: Option<ResumeToken>,
     /// Whether responses were found to be lost. The application learns that before any later message.
     pub(super) has_lost: bool,
 }
@@ -80,8 +82,8 @@ impl PollOutcome {
         &mut self,
         message: &Fragment<'_>,
         known: &SessionInfo,
-        resumption: &mut Resumption,
         numbering: Option<(&mut Numbering, &mut Unconfirmed)>,
+        replies: Option<&mut Replies>,
         handler: &mut impl FnMut(Origin, Egress<'_>),
     ) -> Action {
         // The session must apply a change of its state, such as a new leader, before it reads any
@@ -93,7 +95,7 @@ impl PollOutcome {
         let decoded = match SessionMessage::decode_usual(message.payload) {
             Some(usual) => Ok(EgressMessage::SessionMessage(usual)),
             None if Pack::is_pack(message.payload) => {
-                let taken = numbering.map(|it| on_pack(message, known, it, handler));
+                let taken = numbering.map(|it| on_pack(message, known, it, replies, handler));
                 self.malformed = taken.and_then(Result::err).or(self.malformed);
                 return Action::Continue;
             }
@@ -109,11 +111,24 @@ impl PollOutcome {
             Ok(EgressMessage::ResumeToken(token))
                 if token.cluster_session_id == known.cluster_session_id =>
             {
-                resumption.on_message(token);
+                self.token = Some(token);
+            }
+            Ok(EgressMessage::Unknown(header))
+                if header.template_id == Notification::TEMPLATE_ID =>
+            {
+                match (Notification::decode(message.payload), replies) {
+                    (Ok(it), Some(replies))
+                        if it.cluster_session_id == known.cluster_session_id =>
+                    {
+                        replies.follow(known.cluster_session_id, known.leadership_term_id);
+                        replies.on_notification(&it);
+                    }
+                    (decoded, _) => self.malformed = decoded.err().or(self.malformed),
+                }
             }
             Ok(EgressMessage::Unknown(_)) => {
                 if let Some((numbering, queue)) = numbering {
-                    let taken = numbering.on_message(message.payload, known, queue);
+                    let taken = numbering.on_message(message.payload, known, queue, replies);
                     self.malformed = taken.err().or(self.malformed);
                     self.has_lost = numbering.has_lost_responses();
                 }
@@ -130,19 +145,26 @@ impl PollOutcome {
                 let is_before_request = caller.zip(count).map(|(it, n)| it.is_before_request(n));
                 let reply = match &egress {
                     EgressMessage::SessionMessage(it) if it.header.cluster_session_id == mine => {
-                        Some((it.header.leadership_term_id, Ok(it.payload)))
+                        Some((
+                            it.header.leadership_term_id,
+                            it.header.timestamp,
+                            Ok(it.payload),
+                        ))
                     }
                     EgressMessage::SessionEvent(it)
                         if it.cluster_session_id == mine && it.code == EventCode::Error =>
                     {
-                        count.map(|_| (it.leadership_term_id, Err(it.detail)))
+                        count.map(|_| (it.leadership_term_id, it.correlation_id, Err(it.detail)))
                     }
                     _ => None,
                 };
-                if let Some(((term, reply), (numbering, queue))) = reply.zip(numbering)
-                    && !numbering.on_reply((term, tag), reply, queue)
-                {
-                    return Action::Continue;
+                if let Some(((term, stamp, reply), (numbering, queue))) = reply.zip(numbering) {
+                    if !numbering.on_reply((term, tag), reply, queue) {
+                        return Action::Continue;
+                    }
+                    if let Some(replies) = replies.filter(|_| numbering.window.is_some()) {
+                        replies.push(tag.count, stamp, reply);
+                    }
                 }
                 dispatch(
                     &egress,
@@ -171,18 +193,27 @@ fn on_pack(
     message: &Fragment<'_>,
     known: &SessionInfo,
     (numbering, queue): (&mut Numbering, &mut Unconfirmed),
+    mut replies: Option<&mut Replies>,
     handler: &mut impl FnMut(Origin, Egress<'_>),
 ) -> Result<(), Malformed> {
-    let Pack { header, items } = Pack::decode(message.payload)?;
+    let Pack { header, mut items } = Pack::decode(message.payload)?;
     if header.cluster_session_id != known.cluster_session_id {
         return Ok(());
     }
-    let (term, timestamp) = (header.leadership_term_id, header.timestamp);
+    let (term, mut timestamp) = (header.leadership_term_id, header.timestamp);
     let mut tag = ResponseTag::decode(message.header.reserved_value);
     tag.count = header.first;
-    for (step, payload) in items.filter_map(<[u8]>::split_first) {
+    while let Some(item) = items.next() {
+        let Some((step, payload)) = item.split_first() else {
+            let stamp = items.next().and_then(|it| it.try_into().ok());
+            timestamp = stamp.map_or(0, i64::from_le_bytes);
+            continue;
+        };
         tag.count = tag.count.wrapping_add((*step).into());
         if numbering.on_reply((term, tag), Ok(payload), queue) {
+            if let Some(replies) = &mut replies {
+                replies.push(tag.count, timestamp, Ok(payload));
+            }
             handler(
                 Origin::untagged(term),
                 Egress::Message { timestamp, payload },

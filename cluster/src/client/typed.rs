@@ -3,33 +3,43 @@
 use taranis_runtime::{clock::Now, config::Nanos};
 use taranis_transport::uri::ChannelUri;
 
-use super::{BlockingClient, ClusterClient, ClusterError, Consumer};
-use crate::consensus::{identity::Identity, message_queue::MessageQueue, types::VERSION_PARAMETER};
-
-/// The responses and errors that a client with a window has received, with the numbers of their requests.
-#[derive(Debug, Default)]
-pub(crate) struct Replies(MessageQueue);
-
-impl Replies {
-    #[inline]
-    pub(in crate::client) fn push(&mut self, number: i64, reply: Result<&[u8], &str>) {
-        // The sign tells the two kinds apart. A message that no request has caused has the number 0.
-        match reply {
-            _ if number <= 0 => {}
-            Ok(response) => self.0.push(number, &[response]),
-            Err(detail) => self.0.push(-number, &[detail.as_bytes()]),
-        }
-    }
-}
+pub use super::replies::Reply;
+use super::{BlockingClient, ClusterClient, ClusterError, Consumer, reasons};
+use crate::consensus::{identity::Identity, types::VERSION_PARAMETER};
 
 /// Has the client's sessions declare the version of its types, so that the cluster can refuse it once it no
 /// longer matches. A client with types never sends a request of unknown fate again.
 pub fn declare_version(client: &mut ClusterClient, version: u16) {
+    declare(client, &version.to_string());
+}
+
+/// Like [`declare_version`], and asks for the log positions of the requests in place of their timestamps.
+pub fn declare_gateway(client: &mut ClusterClient, version: u16) {
+    declare(client, &format!("+{version}"));
+}
+
+/// Declares another version, for which the client opens a new session.
+pub fn redeclare_version(client: &mut ClusterClient, version: u16, now: Now) {
+    declare_version(client, version);
+    if let Some(session) = client.machine.session() {
+        session.send_close(now);
+        session.end("the client declares another version");
+    }
+}
+
+/// Returns whether the cluster has refused a client or a consumer because an activation has left it behind.
+pub fn is_outdated(error: &ClusterError) -> bool {
+    matches!(error, ClusterError::OtherVersion { detail }
+        if detail.starts_with(reasons::OTHER_TYPES) && detail.contains(", which version ")
+            || detail.starts_with(reasons::OTHER_EVENTS) && detail.contains("the events after"))
+}
+
+fn declare(client: &mut ClusterClient, version: &str) {
     client.machine.set_resends(false);
     let channel = client.machine.egress_channel_mut();
     // The client has parsed the channel before, and a number is a valid value.
     if let Ok(mut uri) = ChannelUri::parse(channel)
-        && uri.put(VERSION_PARAMETER, &version.to_string()).is_ok()
+        && uri.put(VERSION_PARAMETER, version).is_ok()
     {
         *channel = uri.to_string();
     }
@@ -92,18 +102,17 @@ pub fn renew_if_forgotten(client: &mut ClusterClient) {
     }
 }
 
-/// Passes the responses and errors that the last poll has received to `handler`, each with the number of its
-/// request. The first call makes a client with a window keep them.
+/// Passes the notifications that have arrived to `handler`, and with a window also the outcomes. The first call
+/// makes the client keep them.
 #[inline]
-pub fn take_replies(client: &mut ClusterClient, mut handler: impl FnMut(u64, Result<&[u8], &str>)) {
-    let Some(numbering) = client.machine.numbering_mut() else {
-        return;
-    };
-    let Replies(queue) = numbering.replies.get_or_insert_default();
-    queue.drain(|tag, bytes| match tag > 0 {
-        true => handler(tag.unsigned_abs(), Ok(bytes)),
-        false => handler(tag.unsigned_abs(), Err(&String::from_utf8_lossy(bytes))),
-    });
+pub fn take_replies(client: &mut ClusterClient, handler: impl FnMut(Reply<'_>)) {
+    client.machine.replies().drain(handler);
+}
+
+/// Like [`take_replies`].
+#[inline]
+pub fn take_notifications(client: &mut BlockingClient, handler: impl FnMut(Reply<'_>)) {
+    take_replies(&mut client.inner, handler);
 }
 
 /// Returns the number of a window's requests that all services have passed, so that no outcome of one is to come.

@@ -12,7 +12,8 @@ sbe::messages! {
     schema CLUSTER;
 
     /// One part of a record of types, on the control stream, in the log and in a snapshot. The parts
-    /// together are any number of [`TypeChange`]s, then [`TypeShapes`], and perhaps an [`ExactCoding`].
+    /// together are any number of [`TypeChange`]s, then [`TypeShapes`], perhaps an [`ExactCoding`], and any
+    /// number of [`TypeConversions`].
     TypesPart<'a> = 1080, block 10 {
         service_id: i32,
         /// The service version that was in force.
@@ -47,13 +48,64 @@ sbe::messages! {
 
     /// The end of a record from which the service's messages have the coding of 0.2.0 (09 §19.4 Y 14).
     ExactCoding = 1083, block 0 {}
+
+    /// For each kind of message, the oldest version whose clients are converted, or 0 (09 §19.4 Y 16).
+    TypeConversions = 1084, block 8 {
+        /// 0 for those in force. Any other takes effect when a version with these types is activated.
+        types_version: u16,
+        requests: u16,
+        queries: u16,
+        events: u16,
+    }
+
+    /// A typed service's message to a client, which is no response (09 §19.4 Y 17).
+    Notification<'a> = 1088, block 28 {
+        leadership_term_id: i64,
+        cluster_session_id: i64,
+        log_position: i64,
+        service_id: u16,
+        /// The version of the types of `bytes`, or 0 if the client could not have read them.
+        types_version: u16,
+        ;
+        bytes: &'a [u8],
+    }
 }
+
+/// What is added to the difference between a request's log position and its number, to make a *stamp*. That is
+/// negative, and so no timestamp (09 §19.4 O 12).
+const STAMP_BASE: i64 = i64::MIN / 2;
 
 /// Returns the version that a response channel declares.
 pub(crate) fn declared_version(channel: &str) -> Option<u16> {
+    version_text(channel)?.parse().ok()
+}
+
+/// Returns whether a response channel asks for stamps. It does so by a sign that older releases pass over.
+pub(crate) fn wants_stamps(channel: &str) -> bool {
+    version_text(channel).is_some_and(|it| it.starts_with('+'))
+}
+
+fn version_text(channel: &str) -> Option<&str> {
     let mut parameters = channel.split(['?', '|']).skip(1);
-    let value = parameters.find_map(|it| it.strip_prefix(VERSION_PARAMETER)?.strip_prefix('='));
-    value?.parse().ok()
+    parameters.find_map(|it| it.strip_prefix(VERSION_PARAMETER)?.strip_prefix('='))
+}
+
+/// Returns the stamp of a request's outcomes, which is the same for all requests of one pack.
+#[inline]
+pub(crate) const fn stamp_of(number: i64, log_position: i64) -> i64 {
+    STAMP_BASE.wrapping_add(log_position.wrapping_sub(number))
+}
+
+/// Returns whether a timestamp or a correlation id is a stamp.
+#[inline]
+pub(crate) const fn is_stamp(value: i64) -> bool {
+    value < STAMP_BASE / 2
+}
+
+/// Undoes [`stamp_of`].
+#[inline]
+pub(crate) fn position_in(stamp: i64, number: i64) -> Option<i64> {
+    is_stamp(stamp).then(|| stamp.wrapping_sub(STAMP_BASE).wrapping_add(number))
 }
 
 #[cfg(test)]
@@ -65,6 +117,7 @@ mod tests {
         for (channel, version) in [
             ("aeron:ipc?service-version=2", Some(2)),
             ("aeron:udp?endpoint=a:1|service-version=7|mtu=8k", Some(7)),
+            ("aeron:ipc?service-version=+2", Some(2)),
             ("aeron:ipc?alias=service-version=2", None),
             ("aeron:ipc?service-version=70000", None),
             ("aeron:ipc", None),

@@ -4,11 +4,11 @@
 //! The service version has no field of its own, because Aeron would skip one.
 //! From the second version on, it replaces the minor and patch numbers in the `appVersion` of a
 //! snapshot and of the event that activates it. The major number is changed too, so they refuse both.
-//! A log that may hold packs is marked in the same way, with one more bit. A member that cannot read packs
-//! refuses that too.
+//! A log that may hold packs is marked in the same way, with one more bit, and so is one whose typed requests
+//! have budgets. A member that does not know a bit refuses that too.
 //!
 //! ```text
-//!   bit 25: packs     bit 24: set     bits 23 to 16: the major number XOR 128     bits 15 to 0: the service version
+//!   bit 26: budgets     bit 25: packs     bit 24: set     bits 23 to 16: the major number XOR 128     bits 15 to 0: the service version
 //! ```
 
 use std::{borrow::Cow, fmt, ops::RangeInclusive, ptr};
@@ -22,6 +22,8 @@ pub(crate) const FIRST_VERSION: u16 = 1;
 
 const HAS_VERSION: i32 = 1 << 24;
 const HAS_PACKS: i32 = 1 << 25;
+const HAS_BUDGETS: i32 = 1 << 26;
+const MARKS: i32 = HAS_PACKS | HAS_BUDGETS;
 const MAJOR: i32 = 0xFF_00_00;
 const MAJOR_CHANGE: i32 = 0x80_00_00;
 const VERSION: i32 = 0xFF_FF;
@@ -32,11 +34,13 @@ sbe::messages! {
     schema CLUSTER;
 
     /// The versions that a service supports. It is the trailer of the ack of a successful start.
-    ServiceVersions = 1063 version 17, block 12 {
+    ServiceVersions = 1063 version 18, block 20 {
         service_id: i32,
         lowest: u16,
         highest: u16,
         packs: bool = since 17 or false,
+        budgets: bool = since 18 or false,
+        is_typed: bool = since 18 or false,
     }
 
     /// A leader's request for the versions that a member supports.
@@ -46,12 +50,13 @@ sbe::messages! {
     }
 
     /// The answer to a [`VersionsQuery`].
-    VersionsAnswer = 1065 version 17, block 20 {
+    VersionsAnswer = 1065 version 18, block 24 {
         correlation_id: i64,
         member_id: i32,
         lowest: u16,
         highest: u16,
         packs: bool = since 17 or false,
+        budgets: bool = since 18 or false,
     }
 }
 
@@ -61,6 +66,7 @@ impl VersionsAnswer {
             lowest: self.lowest,
             highest: self.highest,
             packs: self.packs,
+            budgets: self.budgets,
         }
     }
 }
@@ -72,17 +78,20 @@ pub(crate) struct LogFormat {
     pub(crate) version: u16,
     /// Whether the log may hold packs. That never ends.
     pub(crate) has_packs: bool,
+    /// Whether typed requests have budgets, and an activation may bring conversions. That never ends either.
+    pub(crate) has_budgets: bool,
 }
 
 impl LogFormat {
     /// The format of a log in which nothing has been activated.
     pub(crate) const FIRST: Self = Self::of_version(FIRST_VERSION);
 
-    /// Returns what the event carries that activates a service version. It says nothing about packs.
+    /// Returns what the event carries that activates a service version. It has no mark.
     pub(crate) const fn of_version(version: u16) -> Self {
         Self {
             version,
             has_packs: false,
+            has_budgets: false,
         }
     }
 
@@ -91,22 +100,23 @@ impl LogFormat {
         service_version(app_version).map_or(self, |version| Self {
             version,
             has_packs: self.has_packs || app_version & HAS_PACKS != 0,
+            has_budgets: self.has_budgets || app_version & HAS_BUDGETS != 0,
         })
     }
 
     /// Returns the `appVersion` that carries this format.
     pub(crate) const fn mark(self, app_version: i32) -> i32 {
-        if self.version <= FIRST_VERSION && !self.has_packs {
+        let marks = (self.has_packs as i32 * HAS_PACKS) | (self.has_budgets as i32 * HAS_BUDGETS);
+        if self.version <= FIRST_VERSION && marks == 0 {
             return app_version;
         }
-        let packs = if self.has_packs { HAS_PACKS } else { 0 };
-        packs | HAS_VERSION | (app_version & MAJOR ^ MAJOR_CHANGE) | self.version as i32
+        marks | HAS_VERSION | (app_version & MAJOR ^ MAJOR_CHANGE) | self.version as i32
     }
 }
 
 /// Returns the service version that an `appVersion` carries, if any.
 pub(crate) const fn service_version(app_version: i32) -> Option<u16> {
-    if (app_version & !HAS_PACKS) >> 24 != HAS_VERSION >> 24 {
+    if (app_version & !MARKS) >> 24 != HAS_VERSION >> 24 {
         return None;
     }
     Some((app_version & VERSION) as u16)
@@ -120,15 +130,15 @@ pub(crate) const fn without_service_version(app_version: i32, own: i32) -> i32 {
     }
 }
 
-/// Returns whether an event only activates a service version or packs, in the middle of its term. The first
+/// Returns whether an event only activates a service version or is a mark, in the middle of its term. The first
 /// event of a log can also carry a version, and begins a term as usual.
 pub(crate) const fn is_activation(event: &NewLeadershipTermEvent) -> bool {
     service_version(event.app_version).is_some() && event.log_position > FIRST_EVENT_END
 }
 
-/// Returns whether an event only marks the log as one that may hold packs.
-pub(crate) fn begins_packing(event: &NewLeadershipTermEvent) -> bool {
-    LogFormat::FIRST.after(event.app_version).has_packs
+/// Returns whether an event only marks the log as one with packs or budgets.
+pub(crate) const fn is_mark(event: &NewLeadershipTermEvent) -> bool {
+    service_version(event.app_version).is_some() && event.app_version & MARKS != 0
 }
 
 /// Converts `MAJOR.MINOR.PATCH` to the packed number, and leaves any other text as it is.
@@ -171,6 +181,8 @@ pub(crate) struct Supported {
     pub(crate) highest: u16,
     /// Whether it reads packs, and keeps a window's outcomes.
     pub(crate) packs: bool,
+    /// Whether it knows the mark for budgets.
+    pub(crate) budgets: bool,
 }
 
 impl Supported {
@@ -179,6 +191,7 @@ impl Supported {
         lowest: FIRST_VERSION,
         highest: FIRST_VERSION,
         packs: false,
+        budgets: false,
     };
 
     /// Returns what a service of this release supports.
@@ -187,6 +200,7 @@ impl Supported {
             lowest: *versions.start(),
             highest: *versions.end(),
             packs: true,
+            budgets: true,
         }
     }
 
@@ -200,6 +214,7 @@ impl Supported {
             lowest: self.lowest.max(other.lowest),
             highest: self.highest.min(other.highest),
             packs: self.packs && other.packs,
+            budgets: self.budgets && other.budgets,
         }
     }
 }
@@ -231,7 +246,10 @@ mod tests {
                 (1, true),
                 (9, true),
             ] {
-                let format = LogFormat { version, has_packs };
+                let format = LogFormat {
+                    has_packs,
+                    ..LogFormat::of_version(version)
+                };
                 let written = format.mark(own);
                 assert_eq!(LogFormat::FIRST.after(written).after(own), format);
                 // This is how a member that cannot read packs recognises a service version.

@@ -166,7 +166,7 @@ components! {
     termination: super::commands::termination::Terminator,
     commands: super::commands::toggles::Commands,
     activation: super::commands::activation::Activation,
-    packing: super::commands::packing::Packing,
+    marks: super::commands::marks::Marks,
     clients: super::sessions::upkeep::Clients,
     callers: super::sessions::CallerBinding,
     // These two can fill the log's window, so they follow all others that append.

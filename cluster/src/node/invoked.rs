@@ -22,6 +22,8 @@ use crate::{admin::AdminAgent, client::ClusterClient};
 
 /// The longest time for which [`Invoked::wait`] parks between duty cycles.
 const PARK_NS: u64 = 1_000_000;
+/// What errors call the application's thread.
+const THREAD: &str = "invoker";
 /// The roles that a message passes through, with their Aeron clients.
 const DATA_PATH: [&str; 6] = [
     "conductor",
@@ -66,7 +68,7 @@ impl Invoked {
         agents: Agents,
         member: OwnMember,
     ) -> Result<Self, NodeError> {
-        let (layer, mut invoker) = running.invoker("invoker", agents)?;
+        let (layer, mut invoker) = running.invoker(THREAD, agents)?;
         invoker.allow_brief_cycles();
         Ok(Self {
             invoker,
@@ -89,7 +91,8 @@ impl Invoked {
         self.member.invoked_client(None, &mut Rng::new())
     }
 
-    /// Runs one duty cycle of each invoked agent.
+    /// Runs one duty cycle of each invoked agent. A panic in one ends the node, as on its own threads, and
+    /// [`Self::wait`] reports it.
     ///
     /// # Errors
     /// [`WrongThread`] if the first call was made by another thread.
@@ -98,7 +101,7 @@ impl Invoked {
         if self.running.is_ending() {
             self.running.end_down_to(self.layer);
         }
-        self.invoker.cycle()
+        (self.invoker.guarded(THREAD, Invoker::cycle)).unwrap_or(Ok(CycleStatus::Ended))
     }
 
     /// Runs one more duty cycle, and then blocks until I/O arrives or a duty cycle is due, for at
@@ -110,7 +113,7 @@ impl Invoked {
     /// # Errors
     /// As [`Self::cycle`].
     pub fn park(&mut self, max_ns: u64) -> Result<(), WrongThread> {
-        self.invoker.park(max_ns)
+        (self.invoker.guarded(THREAD, |it| it.park(max_ns))).unwrap_or(Ok(()))
     }
 
     /// Returns a file descriptor for the caller's own `epoll`, `poll` or mio. After
@@ -138,7 +141,8 @@ impl Invoked {
     /// # Errors
     /// Fails like [`Self::descriptor`], and if the caller is not the node's thread.
     pub fn prepare_to_wait(&mut self) -> io::Result<Duration> {
-        let timeout = self.invoker.prepare_to_wait()?;
+        let prepared = self.invoker.guarded(THREAD, Invoker::prepare_to_wait);
+        let timeout = prepared.unwrap_or(Ok(Duration::ZERO))?;
         // No wake-up says that a thread has ended, or that the leadership has been handed over.
         Ok(match self.running.is_ending() {
             true => timeout.min(Duration::from_nanos(PARK_NS)),
@@ -195,7 +199,7 @@ impl Invoked {
     /// cannot be removed.
     pub fn wait(mut self) -> Result<HaltReason, NodeError> {
         self.member.leave_loop();
-        let failed = |error: WrongThread| NodeError::fault("invoker", error.to_string());
+        let failed = |error: WrongThread| NodeError::fault(THREAD, error.to_string());
         while let CycleStatus::Worked(work) = self.cycle().map_err(failed)? {
             if work == 0 {
                 self.park(PARK_NS).map_err(failed)?;
@@ -219,7 +223,7 @@ pub(super) fn take(agents: &mut Agents, roles: &[&str]) -> Result<Agents, NodeEr
         .filter(|role| !known.iter().any(|known| matches_role(role, known)));
     let errors: Vec<_> = nobodys
         .map(|role| LayoutError::UnknownRole {
-            thread: "invoker".to_owned(),
+            thread: THREAD.to_owned(),
             role: (*role).to_owned(),
             known: known.iter().map(|role| (*role).to_owned()).collect(),
         })

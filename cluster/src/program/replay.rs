@@ -127,6 +127,14 @@ fn named_output(typed: &dyn TypedService, output: &Output) -> Option<String> {
             message,
             format!("to session {session_id}"),
         ),
+        Output::Notification {
+            session_id,
+            message,
+        } => (
+            MessageKind::Event,
+            message,
+            format!("as a notification of session {session_id}"),
+        ),
         Output::Message(message) => (MessageKind::Request, message, "to the cluster".into()),
         Output::Published(message) => (MessageKind::Event, message, "in the output stream".into()),
         Output::Timer { .. } | Output::Rejection(_) => return None,

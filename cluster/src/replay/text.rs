@@ -9,6 +9,7 @@ const LEAD_IN: usize = 40;
 pub(crate) fn bytes_of(output: &Output) -> &[u8] {
     match output {
         Output::Response { message, .. }
+        | Output::Notification { message, .. }
         | Output::Message(message)
         | Output::Published(message) => message,
         Output::Rejection(reason) => reason.as_bytes(),
@@ -20,6 +21,9 @@ pub(crate) fn describe(output: &Output, from: usize, is_piece: bool) -> String {
     let text = quoted(bytes_of(output), from);
     match output {
         Output::Response { session_id, .. } => format!("{text} to session {session_id}"),
+        Output::Notification { session_id, .. } => {
+            format!("{text} as a notification of session {session_id}")
+        }
         Output::Message(_) if is_piece => format!("the piece {text}"),
         Output::Message(_) => format!("{text} to the cluster"),
         Output::Published(_) => format!("{text} in the output stream"),

@@ -49,6 +49,8 @@ pub(crate) struct DigestInterval {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Destination {
     Session(i64),
+    /// A session, which gets no response but a notification.
+    Notified(i64),
     Cluster,
     Timers,
     /// The output stream.
@@ -111,6 +113,7 @@ impl OutputDigest {
             Destination::Timers => (3, 0),
             Destination::Nobody => (4, 0),
             Destination::Stream => (5, 0),
+            Destination::Notified(id) => (6, id),
         };
         let begun = mix(mix(kind, id.cast_unsigned()), log_position.cast_unsigned());
         let name = hash(begun, message);

@@ -28,6 +28,14 @@ pub enum Output {
     Rejection(String),
     /// A message in the [output stream](Cluster::publish).
     Published(Vec<u8>),
+    /// A typed service's notification of a client.
+    #[non_exhaustive]
+    Notification {
+        /// The id of the client's session.
+        session_id: i64,
+        /// The bytes of the event.
+        message: Vec<u8>,
+    },
 }
 
 impl Output {
@@ -49,6 +57,10 @@ impl Output {
                     message: buffer(),
                 })
             }
+            (Destination::Notified(session_id), _) => outputs.push(Self::Notification {
+                session_id,
+                message: buffer(),
+            }),
             (Destination::Cluster, _) => outputs.resize_with(length, || Self::Message(buffer())),
             (Destination::Stream, _) => outputs.resize_with(length, || Self::Published(buffer())),
             (Destination::Timers, &[id, deadline]) => outputs.push(Self::Timer {
@@ -58,7 +70,10 @@ impl Output {
             (Destination::Timers | Destination::Nobody, _) => return,
         }
         if let Some(
-            Self::Response { message, .. } | Self::Message(message) | Self::Published(message),
+            Self::Response { message, .. }
+            | Self::Notification { message, .. }
+            | Self::Message(message)
+            | Self::Published(message),
         ) = outputs.last_mut()
         {
             bytes.clone_into(message);

@@ -1,7 +1,5 @@
 //! The handle through which a service's callbacks access the cluster (08 §5.2).
 
-use std::io;
-
 use taranis_runtime::{
     clock::Now,
     cycle::{Cycle, Stopping},
@@ -13,7 +11,6 @@ use super::{
     error::NotSent,
     session::ClientSession,
     state::ServiceState,
-    typed::{Job, Work},
 };
 use crate::consensus::codecs::{
     ClusterTimeUnit,
@@ -255,30 +252,6 @@ impl<'a> Cluster<'a> {
         }
         error.into()
     }
-}
-
-/// Returns whether the log has recorded that a typed service's messages have the coding of 0.2.0 (09 §19.4 Y 14).
-#[inline]
-pub const fn has_exact_coding(cluster: &Cluster<'_>) -> bool {
-    cluster.state.standing().has_exact_coding
-}
-
-/// Has the helper thread prepare the snapshot that is being taken. `clone` copies the state, and returns the work
-/// on that copy. The container reads the snapshot's first piece only after that work has ended.
-///
-/// # Errors
-/// Fails if the thread cannot be started.
-pub fn prepare_snapshot<T: Send + 'static>(
-    cluster: &mut Cluster<'_>,
-    clone: impl FnOnce() -> Work<T>,
-) -> io::Result<Job<T>> {
-    let timestamp = cluster.time();
-    cluster.state.helper().prepare_snapshot(timestamp, clone)
-}
-
-/// Returns the version of its types that a session's client has declared.
-pub fn declared_version(cluster: &Cluster<'_>, session: ClientSession) -> Option<u16> {
-    cluster.state.sessions().get(session.id())?.types_version
 }
 
 const fn ensure_number(name: &'static str, value: i64) -> Result<(), NotSent> {

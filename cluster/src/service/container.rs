@@ -362,7 +362,8 @@ impl ServiceContainer {
     ) -> Result<(Stage, usize), End> {
         let Err(broken) = started else {
             let supported = Supported::of(&self.service.versions());
-            running.state.module().declare(supported);
+            let is_typed = self.service.types(supported.highest).is_some();
+            running.state.module().declare(supported, is_typed);
             running.state.ack(self.aeron.client_id());
             return Ok((Stage::Running(Box::new(running)), 1));
         };

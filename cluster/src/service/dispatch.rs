@@ -25,7 +25,7 @@ use crate::{
         pack::Pack,
     },
     consensus::types::TypesPart,
-    consensus::versions::{begins_packing, is_activation, without_service_version},
+    consensus::versions::{is_activation, is_mark, without_service_version},
     storage::recording_log::At,
 };
 
@@ -206,12 +206,13 @@ impl Dispatch<'_> {
         self.safeguards
             .enter(state, (event.log_position, event.timestamp), self.service);
         state.set_format(format);
-        if begins_packing(event) {
-            // The service cannot tell that requests are packed.
+        if is_mark(event) {
+            // No callback tells the service of it.
             return Ok(());
         }
         if is_activation(event) {
-            self.safeguards.on_activation(state, self.service);
+            self.safeguards
+                .on_activation(state, self.service, previous)?;
         }
         self.safeguards.record_types(state, self.service);
         if is_activation(event) {

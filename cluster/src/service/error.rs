@@ -192,6 +192,22 @@ pub enum ContainerError {
         /// The place at which the types differ.
         conflict: String,
     },
+    /// The log converts earlier clients, and the build cannot.
+    #[error(
+        "service version {version} converts the {messages} of clients from version {oldest} on, but this build \
+         cannot, at log position {log_position}. Keep those conversions in Service::upgrade until the next activation"
+    )]
+    #[non_exhaustive]
+    Conversion {
+        /// The version in force.
+        version: u16,
+        /// The position of the activation, the record of types or the snapshot.
+        log_position: i64,
+        /// The kind of message.
+        messages: &'static str,
+        /// The oldest version of a client that is converted.
+        oldest: u16,
+    },
     /// The log contains a malformed event.
     #[error("log position {log_position}: {malformed}")]
     Log {

@@ -198,19 +198,14 @@ impl ModuleProxy {
     }
 
     /// Attaches the versions that the service supports to the next ack, which is that of its start.
-    pub(super) fn declare(
-        &mut self,
-        Supported {
-            lowest,
-            highest,
-            packs,
-        }: Supported,
-    ) {
+    pub(super) fn declare(&mut self, supported: Supported, is_typed: bool) {
         let versions = ServiceVersions {
             service_id: self.service_id,
-            lowest,
-            highest,
-            packs,
+            lowest: supported.lowest,
+            highest: supported.highest,
+            packs: supported.packs,
+            budgets: supported.budgets,
+            is_typed,
         };
         self.ack_trailer = versions.to_vec();
     }

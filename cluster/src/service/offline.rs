@@ -83,6 +83,7 @@ impl OfflineContainer {
         let digest = self.state.digest();
         while let Some(output) = digest.captured.as_mut().and_then(Vec::pop) {
             if let Output::Response { message, .. }
+            | Output::Notification { message, .. }
             | Output::Message(message)
             | Output::Published(message) = output
             {

@@ -152,6 +152,9 @@ impl HostedSession {
             Err(
                 error @ (ClusterError::Unanswered { .. }
                 | ClusterError::Unanswerable { .. }
+                | ClusterError::Rejected { .. }
+                | ClusterError::OtherVersion { .. }
+                | ClusterError::Undecodable { .. }
                 | ClusterError::AppliedUnanswered
                 | ClusterError::Expired
                 | ClusterError::OutcomeUnknown

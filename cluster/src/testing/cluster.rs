@@ -132,7 +132,7 @@ impl TestCluster {
         response.map_err(|error| {
             let what = format!("the request {text} failed: {error}");
             let failure = self.testbed.failure(FailureKind::Client, what);
-            failure.with_rejection(error.rejection())
+            failure.with_rejection(error.refusal())
         })
     }
 
@@ -173,7 +173,7 @@ impl TestCluster {
         answer.map_err(|error| {
             let what = format!("the query {text} failed: {error}");
             let failure = self.testbed.failure(FailureKind::Client, what);
-            failure.with_rejection(error.rejection())
+            failure.with_rejection(error.refusal())
         })
     }
 

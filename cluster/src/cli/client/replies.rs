@@ -3,7 +3,7 @@
 use taranis_runtime::clock::Now;
 
 use crate::{
-    client::{ClusterError, ClusterSession, Egress, REJECTED},
+    client::{ClusterError, ClusterSession, Egress, reasons::REJECTED},
     consensus::{codecs::EventCode, dropped},
 };
 

@@ -24,6 +24,7 @@ use super::{
     egress::Egress,
     error::ClusterError,
     event::Reconnection,
+    replies::Replies,
     session::{ClusterSession, numbering::Numbering, unconfirmed::Unconfirmed},
 };
 use crate::{
@@ -43,6 +44,7 @@ pub(super) struct Machine {
     /// The state of an exactly-once client and the queue, until the first session takes them.
     numbering: Option<Box<Numbering>>,
     unconfirmed: Unconfirmed,
+    replies: Option<Box<Replies>>,
     opener: Opener,
     reports: Reports,
     request: Request,
@@ -62,6 +64,7 @@ impl Machine {
             session_count: 0,
             numbering: None,
             unconfirmed: Unconfirmed::default(),
+            replies: None,
             opener: Opener::default(),
             reports: Reports::default(),
             request,
@@ -240,6 +243,13 @@ impl Machine {
         current.unwrap_or(&mut self.numbering).as_deref_mut()
     }
 
+    /// Returns the queue of a typed client, which the first call creates.
+    #[inline]
+    pub(super) fn replies(&mut self) -> &mut Replies {
+        let current = self.session.as_mut().map(|it| &mut it.replies);
+        current.unwrap_or(&mut self.replies).get_or_insert_default()
+    }
+
     /// Returns the egress channel of later sessions.
     pub(super) const fn egress_channel_mut(&mut self) -> &mut String {
         &mut self.context.egress_channel
@@ -350,11 +360,13 @@ impl Machine {
         };
         session.numbering = self.numbering.take();
         session.unconfirmed = std::mem::take(&mut self.unconfirmed);
+        session.replies = self.replies.take();
         if let Some(old) = self.session.take() {
             let resends_request = self.request.on_session_lost();
             self.reports
                 .on_replaced(&old, &session, why, resends_request);
             (session.numbering, session.unconfirmed) = (old.numbering, old.unconfirmed);
+            session.replies = old.replies;
             let has_dropped = session.unconfirmed.drop_carried();
             match &mut session.numbering {
                 Some(numbering) => numbering.unbind(None, has_dropped),

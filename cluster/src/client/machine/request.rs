@@ -15,6 +15,7 @@ use crate::{
         egress::Egress,
         error::ClusterError,
         poll_outcome::Origin,
+        reasons,
         session::{ClusterSession, numbering::Numbering, transfer::FINAL_NOTICE_TIMEOUT_NS},
     },
     consensus::{
@@ -278,7 +279,7 @@ impl Request {
     ) -> Result<bool, ClusterError> {
         match mem::take(&mut self.stage) {
             Stage::Answered => Ok(true),
-            Stage::Unanswerable(detail) => Err(ClusterError::Unanswerable { detail }),
+            Stage::Unanswerable(detail) => Err(reasons::of_request(&detail)),
             Stage::AppliedUnanswered => Err(ClusterError::AppliedUnanswered),
             Stage::Expired => Err(ClusterError::Expired),
             Stage::OutcomeUnknown => Err(ClusterError::OutcomeUnknown),

@@ -107,6 +107,8 @@ pub struct ClusterSession {
     pub(super) admin_responses: VecDeque<AdminResponse>,
     /// Set once the client has the cluster count its messages.
     pub(super) numbering: Option<Box<Numbering>>,
+    /// Set for a typed client. It passes from each session to the next.
+    pub(super) replies: Option<Box<super::replies::Replies>>,
     /// The supplier that opened this session, with which a client opens the next one.
     pub(super) credentials: Unshared<Option<Box<dyn CredentialsSupplier>>>,
 }
@@ -145,6 +147,7 @@ impl ClusterSession {
             answers_pending: None,
             admin_responses: VecDeque::new(),
             numbering: None,
+            replies: None,
             credentials: Unshared::default(),
         }
     }
@@ -405,6 +408,12 @@ impl ClusterSession {
             None if self.egress_is_gone() => self.lose_leader(now),
             None => {}
         }
+        if let Some(replies) = &mut self.replies {
+            replies.follow(
+                self.opened.cluster_session_id,
+                self.opened.leadership_term_id,
+            );
+        }
         self.advance(now)?;
         numbering::advance(self, now, &mut handler);
         self.follow_transfer(polled, now);
@@ -446,7 +455,12 @@ impl ClusterSession {
                 .numbering
                 .as_deref_mut()
                 .zip(Some(&mut self.unconfirmed));
-            poll_outcome.on_message(&message, known, &mut self.resumption, numbering, handler)
+            let replies = self.replies.as_deref_mut();
+            let action = poll_outcome.on_message(&message, known, numbering, replies, handler);
+            if let Some(token) = poll_outcome.token.take() {
+                self.resumption.on_message(token);
+            }
+            action
         });
         (polled, poll_outcome)
     }

@@ -12,7 +12,7 @@ use super::{
     window::Window,
 };
 use crate::{
-    client::{egress::Egress, error::ClusterError, poll_outcome::Origin, typed::Replies},
+    client::{egress::Egress, error::ClusterError, poll_outcome::Origin, replies::Replies},
     consensus::{
         codecs::{
             callers::{
@@ -66,8 +66,6 @@ pub(crate) struct Numbering {
     pub(crate) repeated: Vec<(AnswerKind, Vec<u8>)>,
     /// Set if the client sends its offers again.
     pub(crate) window: Option<Window>,
-    /// Set if the client pairs responses with its offers.
-    pub(crate) replies: Option<Replies>,
     /// With a window, the leader's consent, until a service has reported in the same attempt.
     consent: Option<Bound>,
     /// The latest attempt in which a service has reported.
@@ -218,11 +216,7 @@ impl Numbering {
         let is_overtaken = self.bound_in.is_some_and(|it| leadership_term_id < it.0);
         // Repeated outcomes precede the report that ends a binding, and show that the leader is not silent.
         self.requested_ns = None;
-        let is_new = !is_overtaken && window.on_response(tag, reply, queue);
-        if let Some(replies) = self.replies.as_mut().filter(|_| is_new) {
-            replies.push(tag.count, reply);
-        }
-        is_new
+        !is_overtaken && window.on_response(tag, reply, queue)
     }
 
     /// Returns whether the application has yet to be told of lost responses.
@@ -259,6 +253,7 @@ impl Numbering {
         message: &[u8],
         known: &SessionInfo,
         queue: &mut Unconfirmed,
+        replies: Option<&mut Replies>,
     ) -> Result<(), Malformed> {
         let session = known.cluster_session_id;
         match ToCaller::decode(message)? {
@@ -281,7 +276,7 @@ impl Numbering {
                 self.on_repeating(&it, queue);
             }
             ToCaller::NotKept(it) if it.cluster_session_id == session => {
-                self.on_not_kept(&it, queue)
+                self.on_not_kept(&it, queue, replies)
             }
             ToCaller::Bound(_)
             | ToCaller::Repeating(_)
@@ -309,12 +304,17 @@ impl Numbering {
         }
     }
 
-    fn on_not_kept(&mut self, notice: &NotKept, queue: &Unconfirmed) {
+    fn on_not_kept(
+        &mut self,
+        notice: &NotKept,
+        queue: &Unconfirmed,
+        replies: Option<&mut Replies>,
+    ) {
         let (window, numbers) = (self.window_of(notice.attempt), notice.first..=notice.last);
         let lost = window
             .and_then(|it| it.on_not_kept(notice.service_id, notice.is_silent, numbers, queue));
-        if let Some((lost, replies)) = lost.zip(self.replies.as_mut()) {
-            lost.for_each(|number| replies.push(number, Err(NOT_KEPT)));
+        if let Some((lost, replies)) = lost.zip(replies) {
+            lost.for_each(|number| replies.push(number, 0, Err(NOT_KEPT)));
         }
     }
 

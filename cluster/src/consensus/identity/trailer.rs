@@ -27,6 +27,7 @@ const LIVE: u8 = 2;
 const BLANK: u8 = 4;
 const RESTORED: u8 = 8;
 const ACCEPTED_LOSS: u8 = 16;
+const NAMES_KEYS: u8 = 32;
 const MAGIC_AT: usize = 36;
 /// Marks the end of a trailer. No consensus message otherwise ends in these bytes: they are not
 /// UTF-8, and as an integer, or the high half of one, they are far below -1.
@@ -40,6 +41,8 @@ pub(crate) struct Trailer {
     /// The identity in the backup from which the sender was restored, as long as it has no claim.
     pub(crate) origin: Option<Identity>,
     pub(crate) has_accepted_loss: bool,
+    /// Whether the sender's release makes principals of keys.
+    pub(crate) names_keys: bool,
     pub(crate) member_id: i32,
     /// `None` if the sender's membership is static.
     pub(crate) sender: Option<Sender>,
@@ -52,6 +55,7 @@ impl Trailer {
             identity,
             origin: None,
             has_accepted_loss: false,
+            names_keys: false,
             member_id,
             sender: None,
         }
@@ -62,7 +66,8 @@ impl Trailer {
         let named = self.origin.or(self.identity);
         bytes[..8].copy_from_slice(&named.map_or(0, Identity::get).to_le_bytes());
         bytes[FLAGS_AT] = (u8::from(self.origin.is_some()) * RESTORED)
-            | (u8::from(self.has_accepted_loss) * ACCEPTED_LOSS);
+            | (u8::from(self.has_accepted_loss) * ACCEPTED_LOSS)
+            | (u8::from(self.names_keys) * NAMES_KEYS);
         bytes[MEMBER_ID_AT..MEMBER_ID_AT + 4].copy_from_slice(&self.member_id.to_le_bytes());
         bytes[MAGIC_AT..].copy_from_slice(&MAGIC);
         if let Some(sender) = self.sender {
@@ -109,6 +114,7 @@ impl Trailer {
             identity: named.filter(|_| !is_restored),
             origin: named.filter(|_| is_restored),
             has_accepted_loss: bytes[FLAGS_AT] & ACCEPTED_LOSS != 0,
+            names_keys: bytes[FLAGS_AT] & NAMES_KEYS != 0,
             member_id: i32::from_le_bytes(*bytes[MEMBER_ID_AT..].first_chunk()?),
         })
     }
@@ -150,6 +156,7 @@ mod tests {
             ),
         ] {
             let trailer = Trailer {
+                names_keys: sender.is_some(),
                 identity,
                 origin: Identity::new(9).filter(|_| identity.is_none() && sender.is_none()),
                 has_accepted_loss: identity.is_some(),

@@ -6,7 +6,7 @@
 use taranis_runtime::clock::Now;
 use taranis_transport::client::{Adding, Counter};
 
-use super::{toggles::Toggle, versions_round::Round};
+use super::{marks::Mark, toggles::Toggle, versions_round::Round};
 use crate::{
     NOTICE,
     consensus::{
@@ -34,7 +34,7 @@ pub(crate) fn toggle_of(version: u16) -> i64 {
 
 needs! {
     struct ActivationNeeds;
-    mut: leader_log, log, outbox;
+    mut: leader_log, log, outbox, requests;
     ref: aeron, context, own, members, services, now, counters, control, election, sessions;
 }
 
@@ -52,6 +52,10 @@ pub(crate) struct Activation {
 #[derive(Debug)]
 enum Step {
     Ask(Round),
+    /// The mark comes first, because only an activation after it has conversions.
+    Mark,
+    /// The record of types announces those, and some member's snapshot may lack the last one.
+    Record,
     Append,
     Commit,
     /// The counter with the reason is being added.
@@ -130,6 +134,7 @@ impl Component for Activation {
                     lowest,
                     highest,
                     packs,
+                    budgets,
                 } = needs.supported();
                 let answer = VersionsAnswer {
                     correlation_id: query.correlation_id,
@@ -137,6 +142,7 @@ impl Component for Activation {
                     lowest,
                     highest,
                     packs,
+                    budgets,
                 };
                 needs.outbox.send(To::Member(query.member_id), &answer);
             }
@@ -163,7 +169,7 @@ impl Activation {
         Ok(match step {
             Step::Ask(mut round) => Some(match ask(&mut round, version, needs) {
                 None => Step::Ask(round),
-                Some(Ok(())) => Step::Append,
+                Some(Ok(step)) => step,
                 Some(Err(why)) => {
                     tracing::warn!("service version {version} is not activated: {why}");
                     let key = needs.context.cluster_id.to_le_bytes();
@@ -176,8 +182,17 @@ impl Activation {
                     Step::Refuse
                 }
             }),
-            Step::Append if needs.append(LogFormat::of_version(version))? => Some(Step::Commit),
-            Step::Append => Some(step),
+            Step::Mark if !Mark::Budgets.is_wanted(needs) || Mark::Budgets.append(needs)? => {
+                Some(Step::Record)
+            }
+            Step::Record if needs.requests.types().repeat() => Some(Step::Append),
+            Step::Append
+                if needs.requests.types().is_empty()
+                    && needs.append(LogFormat::of_version(version))? =>
+            {
+                Some(Step::Commit)
+            }
+            Step::Mark | Step::Record | Step::Append => Some(step),
             Step::Commit => (self.shown < version).then_some(step),
             Step::Refuse => {
                 let polled = self.refusal.as_mut().map(Adding::poll_mut);
@@ -190,25 +205,35 @@ impl Activation {
 /// The maximum length of a counter's label.
 const LABEL_MAX: usize = 380;
 
-/// Returns whether all members support the version, or else which do not, once that is known.
+/// Returns the next step if all members support the version, or else which do not, once that is known.
 fn ask(
     round: &mut Round,
     version: u16,
     needs: &mut ActivationNeeds<'_>,
-) -> Option<Result<(), String>> {
+) -> Option<Result<Step, String>> {
     let answers = round.poll(needs.members, needs.outbox, needs.now.mono_ns)?;
+    let next = match needs.records_types() && Mark::Budgets.is_supported(&answers) {
+        true => Step::Mark,
+        false => Step::Append,
+    };
     let obstacles = answers.into_iter().filter_map(|(id, answer)| match answer {
         Some(supported) if supported.contains(version) => None,
         Some(supported) => Some(format!("member {id} supports {supported}")),
         None => Some(format!("member {id} is down, or runs Java")),
     });
     let why = obstacles.collect::<Vec<_>>().join("; ");
-    Some(if why.is_empty() { Ok(()) } else { Err(why) })
+    Some(if why.is_empty() { Ok(next) } else { Err(why) })
 }
 
 impl ActivationNeeds<'_> {
     pub(super) fn supported(&self) -> Supported {
         self.services.reports().supported()
+    }
+
+    /// Returns whether a leader appends a record of types.
+    #[inline]
+    pub(super) fn records_types(&self) -> bool {
+        self.services.reports().has_typed_service && self.context.rules.is_strict_or_mixed()
     }
 
     /// Stops a member whose log has an activation that its build lacks. It would otherwise find that out only

@@ -6,6 +6,7 @@
 //! publication for another member here too.
 
 use super::connections::ConnectionsNeeds;
+use crate::consensus::identity::Trailer;
 use crate::{
     consensus::members::address_in,
     module::monitoring::{
@@ -27,6 +28,7 @@ struct Sender {
     session_id: i32,
     first_ns: i64,
     last_ns: i64,
+    names_keys: bool,
 }
 
 impl Senders {
@@ -34,9 +36,20 @@ impl Senders {
         Self(Vec::with_capacity(SENDERS_MAX))
     }
 
-    /// Notes a message with this member id on the publication with this session id.
+    /// Returns whether no member that is heard runs a release without principals of keys.
     #[inline]
-    pub(super) fn hear(&mut self, member_id: i32, session_id: i32, now_ns: i64) {
+    pub(crate) fn all_name_keys(&self) -> bool {
+        self.0.iter().all(|it| it.names_keys)
+    }
+
+    /// Notes a message with this trailer on the publication with this session id.
+    #[inline]
+    pub(super) fn hear(&mut self, trailer: Trailer, session_id: i32, now_ns: i64) {
+        let Trailer {
+            member_id,
+            names_keys,
+            ..
+        } = trailer;
         let is_it = |it: &&mut Sender| (it.member_id, it.session_id) == (member_id, session_id);
         if let Some(known) = self.0.iter_mut().find(is_it) {
             known.last_ns = now_ns;
@@ -46,6 +59,7 @@ impl Senders {
                 session_id,
                 first_ns: now_ns,
                 last_ns: now_ns,
+                names_keys,
             });
         }
     }

@@ -100,6 +100,7 @@ impl IdentityFilter {
             identity: self.claim.confirmed(),
             origin: self.of_backup(),
             has_accepted_loss: self.renewal.has_accepted_loss,
+            names_keys: true,
             member_id: self.own_id,
             sender: self.sender,
         }

@@ -66,7 +66,7 @@ pub(crate) struct Peers {
     /// id.
     framed: Vec<u8>,
     identity: IdentityFilter,
-    senders: Senders,
+    pub(crate) senders: Senders,
 }
 
 #[derive(Debug)]
@@ -305,7 +305,7 @@ impl Peers {
             }
             if let Some(trailer) = trailer.filter(|_| !is_query) {
                 self.senders
-                    .hear(trailer.member_id, fragment.header.session_id, now_ns);
+                    .hear(trailer, fragment.header.session_id, now_ns);
             }
             if let Some(membership) = membership.as_mut().filter(|_| !is_query) {
                 match decoded

@@ -20,6 +20,7 @@ pub(crate) struct ServiceReports {
     checkpoints: VecDeque<Checkpoint>,
     /// By service id. It is `None` for a container of Aeron.
     versions: Vec<Option<Supported>>,
+    pub(crate) has_typed_service: bool,
     /// By service id.
     output_ends: Vec<Option<OutputEnd>>,
 }
@@ -30,6 +31,7 @@ impl ServiceReports {
             digests: VecDeque::new(),
             checkpoints: VecDeque::new(),
             versions: vec![None; service_count],
+            has_typed_service: false,
             output_ends: vec![None; service_count],
         }
     }
@@ -51,8 +53,10 @@ impl ServiceReports {
             lowest,
             highest,
             packs,
+            budgets,
             ..
         } = versions;
+        self.has_typed_service |= versions.is_typed;
         if let Ok(id) = usize::try_from(versions.service_id)
             && let Some(supported) = self.versions.get_mut(id)
         {
@@ -60,6 +64,7 @@ impl ServiceReports {
                 lowest,
                 highest,
                 packs,
+                budgets,
             });
         }
     }

@@ -50,7 +50,7 @@ impl ServiceRequests {
         }
     }
 
-    pub(super) const fn types(&mut self) -> &mut TypeParts {
+    pub(crate) const fn types(&mut self) -> &mut TypeParts {
         &mut self.types
     }
 

@@ -2,8 +2,10 @@
 
 use std::collections::VecDeque;
 
+use taranis_runtime::sbe::Decode as _;
+
 use crate::{
-    consensus::codecs::ClusterAction,
+    consensus::{codecs::ClusterAction, types::TypesPart},
     module::sessions::{LogPublisher, NotAppended},
 };
 
@@ -14,6 +16,8 @@ const PARTS_MAX: usize = 4_096;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TypeParts {
     waiting: VecDeque<Vec<u8>>,
+    /// All that the services have sent in this term.
+    sent: Vec<Vec<u8>>,
     /// Whether a part has been appended that no entry of Aeron's follows yet. A service's position advances only
     /// with those, so it would never reach the end of the log.
     is_open: bool,
@@ -21,13 +25,27 @@ pub(crate) struct TypeParts {
 
 impl TypeParts {
     pub(super) fn push(&mut self, part: &[u8]) {
+        if self.sent.len() < PARTS_MAX {
+            self.sent.push(part.to_vec());
+        }
         if self.waiting.len() < PARTS_MAX {
             self.waiting.push_back(part.to_vec());
         }
     }
 
+    /// Has the records of this term appended again, and returns whether there are any. Those of an earlier version do
+    /// not count.
+    pub(crate) fn repeat(&mut self) -> bool {
+        let last = self.sent.last().and_then(|it| TypesPart::decode(it).ok());
+        let is_whole = last.is_some_and(|it| it.index + 1 == it.count);
+        if is_whole {
+            self.waiting.extend(self.sent.iter().cloned());
+        }
+        is_whole
+    }
+
     #[inline]
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty() && !self.is_open
     }
 

@@ -41,6 +41,14 @@ pub(crate) enum SessionFault {
         /// The id that the session would have had.
         id: i64,
     },
+    /// The authenticator has given a client a principal that a service would take for that of a key.
+    #[error(
+        "principal of clusterSessionId={id} begins with `key:`; expected another, because that names a key"
+    )]
+    KeyPrincipal {
+        /// The cluster session id.
+        id: i64,
+    },
     /// A client's principal is too long for the log, so the client gets no session.
     #[error("principal of clusterSessionId={id}: {length} bytes; the limit is {PRINCIPAL_MAX}")]
     Principal {

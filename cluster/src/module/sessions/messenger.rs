@@ -20,7 +20,7 @@ use crate::{
         codecs::{EventCode, egress::SessionEvent, ingress::SessionConnectRequest},
         identity::{Identity, Trailer},
         members::Members,
-        types::{VERSION_PARAMETER, declared_version},
+        types::{VERSION_PARAMETER, declared_version, wants_stamps},
     },
     module::ModuleContext,
 };
@@ -92,7 +92,12 @@ impl Messenger {
         };
         // The services learn the version of the client's types from the session's channel.
         let mut channel = ChannelUri::parse(&channel)?;
-        channel.put(VERSION_PARAMETER, &version.to_string())?;
+        let sign = if wants_stamps(request.response_channel) {
+            "+"
+        } else {
+            ""
+        };
+        channel.put(VERSION_PARAMETER, &format!("{sign}{version}"))?;
         Ok(origin_of(image).pin(channel.to_string()))
     }
 

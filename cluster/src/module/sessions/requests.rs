@@ -446,6 +446,10 @@ impl Sessions {
                 egress,
                 ingress_image: Some(ingress_image),
                 auth_state,
+                key: image
+                    .peer_name()
+                    .filter(|_| self.names_keys)
+                    .map(super::session::key_principal),
                 was_connected: false,
                 since_ns,
             });

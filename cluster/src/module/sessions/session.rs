@@ -8,6 +8,14 @@ use taranis_transport::{
 use super::egress::{Egress, Response};
 use crate::consensus::codecs::{CloseReason, log::SessionOpenEvent};
 
+/// What the principal of a key begins with. Only a service sees such a one.
+pub(super) const KEY_PREFIX: &[u8] = b"key:";
+
+/// Returns the principal of the key with this name.
+pub(super) fn key_principal(name: &str) -> Box<[u8]> {
+    [KEY_PREFIX, name.as_bytes()].concat().into()
+}
+
 /// A client session whose open event is in the log. On the leader, that event may be uncommitted.
 #[derive(Debug)]
 pub(crate) struct ClusterSession {
@@ -16,7 +24,7 @@ pub(crate) struct ClusterSession {
     pub(super) response: Response,
     /// Whether each message of this session is a query (09 §19.4 Q 5).
     pub(super) is_for_queries: bool,
-    /// The client's authenticated principal. Empty if the session was loaded from a snapshot, which
+    /// The principal from the authenticator, and never that of a key. Empty if the session was loaded from a snapshot, which
     /// does not store it.
     pub(super) encoded_principal: Box<[u8]>,
     pub(super) opened_log_position: i64,
@@ -103,7 +111,10 @@ impl ClusterSession {
                 stream_id: event.response_stream_id,
             },
             is_for_queries: crate::consensus::codecs::query::is_for_queries(event.response_channel),
-            encoded_principal: event.encoded_principal.into(),
+            encoded_principal: match event.encoded_principal.starts_with(KEY_PREFIX) {
+                true => Box::default(),
+                false => event.encoded_principal.into(),
+            },
             opened_log_position: position,
             time_of_last_activity: event.timestamp,
             heard_ns: 0,

@@ -90,6 +90,8 @@ pub(crate) struct Sessions {
     pub(super) packer: Packer,
     /// The table that was full when this leader last refused a client.
     pub(super) refused_for: Option<Limited>,
+    /// Whether a client without a principal gets that of its key (09 §19.4 Y 18).
+    pub(super) names_keys: bool,
 }
 
 impl Sessions {
@@ -116,6 +118,7 @@ impl Sessions {
             callers: Callers::default(),
             packer: Packer::default(),
             refused_for: None,
+            names_keys: false,
         }
     }
 

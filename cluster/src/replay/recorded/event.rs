@@ -6,7 +6,7 @@ use taranis_runtime::sbe::Malformed;
 
 use crate::consensus::{
     codecs::{CloseReason, ClusterAction, LogEvent},
-    versions::{begins_packing, is_activation, service_version},
+    versions::{LogFormat, is_activation, is_mark, service_version},
 };
 
 /// An event of the log.
@@ -53,6 +53,8 @@ pub enum EventKind {
     Version(u16),
     /// From here on, one entry may hold several requests. Aeron and releases before 0.2.0 cannot read on.
     Packing,
+    /// From here on, the decoding of a typed request has budgets. Aeron and releases before 0.3.0 cannot read on.
+    Budgets,
     /// The members were to take a snapshot.
     Snapshot,
     /// The cluster was suspended.
@@ -102,7 +104,8 @@ impl Event {
             E::TimerEvent(timer) => (K::Timer(timer.correlation_id), timer.timestamp, None),
             E::NewLeadershipTermEvent(term) => {
                 let kind = match service_version(term.app_version) {
-                    _ if begins_packing(&term) => K::Packing,
+                    _ if LogFormat::FIRST.after(term.app_version).has_packs => K::Packing,
+                    _ if is_mark(&term) => K::Budgets,
                     Some(version) if is_activation(&term) => K::Version(version),
                     version => K::Term {
                         id: term.leadership_term_id,
@@ -142,6 +145,7 @@ impl EventKind {
             Self::Term { .. } => "term",
             Self::Version(_) => "version",
             Self::Packing => "packing",
+            Self::Budgets => "budgets",
             Self::Snapshot => "snapshot",
             Self::Suspend => "suspend",
             Self::Resume => "resume",

@@ -21,6 +21,8 @@ pub struct Query<'a> {
     pub time: i64,
     /// The end of the service's output stream. A consumer that starts there gets what follows this state.
     pub output_cursor: Cursor,
+    /// The version of a typed client whose queries are converted.
+    pub(in crate::service) converted_version: Option<u16>,
 }
 
 impl<'a> Query<'a> {
@@ -33,6 +35,7 @@ impl<'a> Query<'a> {
             log_position: 0,
             time: 0,
             output_cursor: Cursor::START,
+            converted_version: None,
         }
     }
 }

@@ -83,6 +83,8 @@ struct Exchange<'a> {
     sink: Sink<'a>,
     service: &'a dyn ClusteredService,
     query: Query<'a>,
+    /// The version of a typed client.
+    declared: Option<u16>,
     standing: Standing,
     budget: &'a mut usize,
     faults: &'a mut Vec<ContainerError>,
@@ -116,8 +118,8 @@ impl Responder {
         self.principal.clear();
         self.principal.extend_from_slice(&session.encoded_principal);
         let records = turn.safeguards.records();
-        let earlier_events =
-            (session.types_version).and_then(|it| Some((it, records.earlier_events(it)?)));
+        let declared = session.types_version;
+        let earlier_events = declared.and_then(|it| Some((it, records.earlier_events(it)?)));
         let mut kept = std::mem::take(&mut session.kept_answer);
         let sink = Sink::of(id, session, aeron, turn.now_ns, faults);
         let progress = sink.map_or(Progress::Waiting, |sink| {
@@ -131,7 +133,9 @@ impl Responder {
                     log_position: turn.log_position,
                     time: standing.time,
                     output_cursor,
+                    converted_version: standing.conversions.of(declared, typed::Exchange::Queries),
                 },
+                declared,
                 standing,
                 budget: &mut turn.budget,
                 faults,
@@ -274,7 +278,15 @@ impl Exchange<'_> {
         let earlier = self.earlier_events.filter(|_| query == EVENT_TYPES_QUERY);
         let (version, shapes) = earlier.unwrap_or_else(|| (typed.types_version(), typed.shapes()));
         answer.extend(version.to_le_bytes());
-        answer.extend(shapes);
+        let converted = [typed::Exchange::Requests, typed::Exchange::Queries]
+            .map(|it| self.standing.conversions.of(self.declared, it).is_some());
+        match self
+            .declared
+            .filter(|_| earlier.is_none() && converted.contains(&true))
+        {
+            Some(declared) => answer.extend(typed.shapes_for(declared, converted)),
+            None => answer.extend(shapes),
+        }
         match answer.len() <= answer_max {
             true => AnswerCode::Answered,
             false => explain(Ok(()), answer, answer_max),

@@ -7,7 +7,7 @@ use crate::{
         clustered_service::ClusteredService,
         error::ContainerError,
         state::ServiceState,
-        typed::{Exchange, TypeRecords, Verdict, types_of},
+        typed::{Exchange, TypeRecords, TypedService, Verdict, types_of},
     },
 };
 
@@ -28,7 +28,7 @@ impl Safeguards {
     ) -> bool {
         let is_complete =
             (part.service_id, part.version) == key_of(state) && self.records.on_part(part);
-        state.set_exact_coding(self.records.is_exact());
+        state.follow_record(&self.records);
         is_complete
     }
 
@@ -43,13 +43,33 @@ impl Safeguards {
         let typed = types_of(service, version);
         let verdict = typed.map_or(Verdict::Equal, |it| self.records.compare(it));
         self.omissions.show(state, "the stored types", &verdict);
-        verdict.difference().map_or(Ok(()), |conflict| {
-            Err(ContainerError::Types {
+        if let Some(conflict) = verdict.difference() {
+            return Err(ContainerError::Types {
                 version,
                 log_position,
                 conflict,
+            });
+        }
+        self.check_conversions(typed, version, log_position)
+    }
+
+    /// Fails if the service lacks a conversion that is in force.
+    fn check_conversions(
+        &self,
+        typed: Option<&dyn TypedService>,
+        version: u16,
+        log_position: i64,
+    ) -> Result<(), ContainerError> {
+        let own = typed.map(TypedService::conversions).unwrap_or_default();
+        own.lack(self.records.conversions())
+            .map_or(Ok(()), |(exchange, oldest)| {
+                Err(ContainerError::Conversion {
+                    version,
+                    log_position,
+                    messages: exchange.messages(),
+                    oldest,
+                })
             })
-        })
     }
 
     /// Shows that the types are not checked, once sessions have come and gone for a while without a record.
@@ -71,16 +91,22 @@ impl Safeguards {
         }
     }
 
-    /// Notes which clients no longer match, now that another version is in force.
+    /// Notes which clients no longer match, now that another version is in force than the `previous` one.
     pub(in crate::service) fn on_activation(
         &mut self,
-        state: &ServiceState,
+        state: &mut ServiceState,
         service: &dyn ClusteredService,
-    ) {
-        let typed = types_of(service, state.standing().version);
-        let verdict = self.records.on_activation(typed, state.output_cursor());
+        previous: u16,
+    ) -> Result<(), ContainerError> {
+        let standing = *state.standing();
+        let typed = types_of(service, standing.version);
+        let verdict = self
+            .records
+            .on_activation(typed, state.output_cursor(), &standing, previous);
+        state.follow_record(&self.records);
         self.omissions
             .show(state, "the types of earlier clients", &verdict);
+        self.check_conversions(typed, standing.version, standing.log_position)
     }
 
     /// Has a leader append the record of a typed service's types.
@@ -89,9 +115,9 @@ impl Safeguards {
         state: &mut ServiceState,
         service: &dyn ClusteredService,
     ) {
-        let key = key_of(state);
-        if let Some(typed) = types_of(service, key.1).filter(|_| state.has_clients()) {
-            state.module().queue_types(self.records.for_log(key, typed));
+        if state.has_clients() {
+            let parts = self.records.for_log(key_of(state), service);
+            state.module().queue_types(parts);
         }
     }
 

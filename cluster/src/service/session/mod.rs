@@ -21,7 +21,10 @@ use super::{
 };
 use crate::{
     client::PROTOCOL_VERSION,
-    consensus::codecs::{EventCode, SessionMessageHeader, egress::SessionEvent},
+    consensus::{
+        codecs::{EventCode, SessionMessageHeader, egress::SessionEvent},
+        types::is_stamp,
+    },
 };
 
 /// The value that an offer to a client returns on a member that is not the leader. Nothing was
@@ -228,9 +231,19 @@ impl ClientSession {
 
 /// Encodes a session event with the code `ERROR`. `detail` must be ASCII.
 pub(super) fn error_event(session_id: i64, standing: &Standing, detail: &str) -> Vec<u8> {
+    rejection_event(session_id, standing, detail, 0)
+}
+
+/// Like [`error_event`], for a request with this timestamp. If that is a stamp, it is the correlation id.
+pub(super) fn rejection_event(
+    session_id: i64,
+    standing: &Standing,
+    detail: &str,
+    timestamp: i64,
+) -> Vec<u8> {
     SessionEvent {
         cluster_session_id: session_id,
-        correlation_id: -1,
+        correlation_id: if is_stamp(timestamp) { timestamp } else { -1 },
         leadership_term_id: standing.leadership_term_id,
         leader_member_id: standing.member_id.unwrap_or(-1),
         code: EventCode::Error,

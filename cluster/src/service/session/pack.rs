@@ -4,13 +4,19 @@
 
 use std::mem;
 
-use crate::consensus::codecs::{
-    SessionMessageHeader,
-    pack::{PackBuffer, PackHeader},
+use crate::consensus::{
+    codecs::{
+        SessionMessageHeader,
+        pack::{PackBuffer, PackHeader},
+    },
+    types::is_stamp,
 };
 
 /// The payload of a frame with the default MTU, for an egress that is still being added.
 const DEFAULT_PAYLOAD_MAX: usize = 1_376;
+
+/// At least the room for a change of the stamp.
+const STAMP_LENGTH: usize = 16;
 
 /// The responses that wait for the end of a poll of the log.
 #[derive(Debug, Default)]
@@ -22,7 +28,10 @@ pub(super) struct Responses {
     pub(super) number: i64,
     /// The header of the pack, and the request of its last response.
     open: Option<(PackHeader, i64)>,
+    /// The timestamp or the stamp of that response.
+    timestamp: i64,
     /// Each item is a response behind one byte, which says by how much its request's number exceeds the last one.
+    /// An empty item says that the next one is the stamp of those that follow.
     items: PackBuffer,
 }
 
@@ -39,11 +48,22 @@ impl Responses {
             timestamp: header.timestamp,
             first: self.number,
         };
-        let (open, last) = self.open.get_or_insert((new, self.number));
-        let step = u8::try_from(self.number.wrapping_sub(*last)).ok();
-        let Some(step) = step.filter(|_| open.timestamp == header.timestamp) else {
+        let (_, last) = self.open.get_or_insert_with(|| {
+            self.timestamp = header.timestamp;
+            (new, self.number)
+        });
+        let Ok(step) = u8::try_from(self.number.wrapping_sub(*last)) else {
             return false;
         };
+        if self.timestamp != header.timestamp {
+            let length = response.len().saturating_add(STAMP_LENGTH);
+            if !is_stamp(header.timestamp) || !self.items.has_room(length, self.payload_max) {
+                return false;
+            }
+            self.timestamp = header.timestamp;
+            self.items.push(&[], &[]);
+            self.items.push(&[], &header.timestamp.to_le_bytes());
+        }
         *last = self.number;
         self.items.push(&[step], response);
         true

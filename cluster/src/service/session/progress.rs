@@ -5,9 +5,9 @@ use std::mem;
 
 use taranis_runtime::sbe::Message as _;
 
-use super::{error_event, queue::Sending, table::Sessions};
+use super::{queue::Sending, rejection_event, table::Sessions};
 use crate::{
-    client::REJECTED,
+    client::reasons::REJECTED,
     consensus::{
         codecs::{
             SessionMessageHeader,
@@ -27,12 +27,10 @@ pub(super) struct Progress {
 }
 
 impl Sessions {
-    /// Counts a message of a session, and returns whether that session is open.
+    /// Counts a message of a session, and returns whether that session wants stamps, if it is open.
     #[inline]
-    pub(in crate::service) fn on_message(&mut self, id: i64, responds: bool) -> bool {
-        let Some(session) = self.by_id.get_mut(&id) else {
-            return false;
-        };
+    pub(in crate::service) fn on_message(&mut self, id: i64, responds: bool) -> Option<bool> {
+        let session = self.by_id.get_mut(&id)?;
         if let Some(progress) = &mut session.progress {
             progress.count = progress.count.wrapping_add(1);
             self.responses.number = progress.count;
@@ -40,7 +38,7 @@ impl Sessions {
                 self.backlog.unreported.push(id);
             }
         }
-        true
+        Some(session.wants_stamps)
     }
 
     /// Begins to tag the responses to a session whose caller has no window, and so gets no reports.
@@ -139,10 +137,11 @@ impl Sessions {
                     };
                     self.respond(&header, bytes, sending);
                 }
-                Outcome::Rejection(reason) => {
+                Outcome::Rejection { timestamp, reason } => {
                     let unknown = || format!("{REJECTED}the reason is no longer kept").into();
                     let reason = reason.map_or_else(unknown, String::from_utf8_lossy);
-                    self.enqueue(id, &[&error_event(id, standing, &reason)], sending);
+                    let event = rejection_event(id, standing, &reason, timestamp);
+                    self.enqueue(id, &[&event], sending);
                 }
                 Outcome::NotKept | Outcome::Silent => {
                     let run = NotKept {

@@ -17,7 +17,7 @@ use crate::{
     consensus::egress_channel::publishable,
     consensus::{
         codecs::{log::SessionOpenEvent, snapshot},
-        types::declared_version,
+        types::{declared_version, wants_stamps},
     },
     service::{
         error::ContainerError,
@@ -34,6 +34,10 @@ pub(crate) struct Sessions {
 }
 
 #[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the flags are independent of each other"
+)]
 pub(crate) struct Session {
     pub(in crate::service) response_stream_id: i32,
     pub(in crate::service) response_channel: Box<str>,
@@ -42,6 +46,8 @@ pub(crate) struct Session {
     pub(in crate::service) encoded_principal: Box<[u8]>,
     /// The version of its types that a typed client has declared.
     pub(in crate::service) types_version: Option<u16>,
+    /// Whether it wants the log positions of its requests in place of their timestamps.
+    pub(super) wants_stamps: bool,
     /// The publication for answers to queries, while the session has no egress.
     pub(in crate::service) outlet: Outlet,
     pub(in crate::service) kept_answer: KeptAnswer,
@@ -111,6 +117,7 @@ impl Sessions {
             ipc_channel: None,
             encoded_principal: event.encoded_principal.into(),
             types_version: declared_version(event.response_channel),
+            wants_stamps: wants_stamps(event.response_channel),
             outlet: Outlet::default(),
             kept_answer: KeptAnswer::default(),
             is_closing: false,

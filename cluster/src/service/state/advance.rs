@@ -16,6 +16,7 @@ use crate::{
         panics::recall_entry,
         safeguards::Safeguards,
         snapshot::StoredState,
+        typed::TypeRecords,
     },
 };
 
@@ -59,10 +60,14 @@ impl ServiceState {
 
     pub(in crate::service) const fn set_format(&mut self, format: LogFormat) {
         (self.standing.version, self.standing.has_packs) = (format.version, format.has_packs);
+        self.standing.has_budgets = format.has_budgets;
     }
 
-    pub(in crate::service) const fn set_exact_coding(&mut self, has_exact_coding: bool) {
-        self.standing.has_exact_coding = has_exact_coding;
+    /// Takes what the record of types says about the service's messages.
+    pub(in crate::service) fn follow_record(&mut self, records: &TypeRecords) {
+        self.standing.has_exact_coding = records.is_exact();
+        self.standing.conversions = records.conversions();
+        self.standing.events_version = records.events_version();
     }
 
     pub(in crate::service) const fn set_time_unit(&mut self, time_unit: ClusterTimeUnit) {

@@ -2,6 +2,7 @@
 //! sessions and the outgoing publications.
 
 mod advance;
+mod notifications;
 pub(super) mod rejection;
 mod views;
 
@@ -34,7 +35,7 @@ use crate::{
         panics::Panics,
         recovery::RecoveryState,
         session::{MOCKED_OFFER, Sending, Sessions},
-        typed::{Attempts, Helper},
+        typed::{Attempts, Conversions, Helper},
     },
     storage::mark::ClusterMark,
 };
@@ -109,8 +110,11 @@ impl ServiceState {
                 time_unit: None,
                 version: FIRST_VERSION,
                 has_packs: false,
+                has_budgets: false,
                 snapshot_position: -1,
                 has_exact_coding: false,
+                conversions: Conversions::default(),
+                events_version: 0,
             },
             sessions: Sessions::default(),
             module,
@@ -354,10 +358,13 @@ impl ServiceState {
 
     #[inline]
     fn header(&self, cluster_session_id: i64) -> SessionMessageHeader {
+        let stamp = self
+            .outcomes
+            .stamp(cluster_session_id, self.standing.log_position);
         SessionMessageHeader {
             leadership_term_id: self.standing.leadership_term_id,
             cluster_session_id,
-            timestamp: self.standing.time,
+            timestamp: stamp.unwrap_or(self.standing.time),
         }
     }
 
@@ -406,8 +413,10 @@ impl ServiceState {
     pub(super) fn on_message(&mut self, session_id: i64) -> bool {
         let (position, time) = (self.standing.log_position, self.standing.time);
         self.kept.on_message(session_id, position);
+        let wants_stamps = self.sessions.on_message(session_id, self.responds());
+        let time = (wants_stamps != Some(true)).then_some(time);
         self.outcomes.on_message(session_id, position, time);
-        self.sessions.on_message(session_id, self.responds())
+        wants_stamps.is_some()
     }
 
     /// Notes that a session is bound to its caller.

@@ -6,10 +6,10 @@ use crate::service::{
     cluster::{Cluster, PeerRunner},
     clustered_service::ServiceError,
     error::{ContainerError, NotSent},
-    session::{ClientSession, error_event},
+    session::{ClientSession, rejection_event},
     state::{CallbackFailure, ServiceState},
 };
-use crate::{client::REJECTED, consensus::codecs::callers::AnswerKind};
+use crate::{client::reasons::REJECTED, consensus::codecs::callers::AnswerKind};
 
 /// The least time between two rejections in the log, which a client could otherwise fill.
 const RECORD_INTERVAL_NS: i64 = 10_000_000_000;
@@ -141,7 +141,8 @@ impl ServiceState {
     /// Answers a client's message with an error, which an exactly-once client can ask for again.
     fn send_error(&mut self, sender: ClientSession, reason: &str) {
         self.keep(sender.id(), AnswerKind::Rejection, reason.as_bytes());
-        let event = error_event(sender.id(), &self.standing, reason);
+        let timestamp = self.header(sender.id()).timestamp;
+        let event = rejection_event(sender.id(), &self.standing, reason, timestamp);
         self.queue_encoded(sender.id(), &[&event]);
     }
 }

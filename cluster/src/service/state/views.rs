@@ -11,11 +11,16 @@ use crate::{
         module::ModuleProxy,
         output::{OutputSettings, OutputStream},
         session::{Session, Sessions},
+        typed::Conversions,
     },
 };
 
 /// A service's place in the cluster and in the log.
 #[derive(Clone, Copy, Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the flags are independent of each other"
+)]
 pub(in crate::service) struct Standing {
     pub(in crate::service) member_id: Option<i32>,
     pub(in crate::service) role: Role,
@@ -26,10 +31,16 @@ pub(in crate::service) struct Standing {
     pub(in crate::service) version: u16,
     /// Whether the log may hold packs.
     pub(in crate::service) has_packs: bool,
+    /// Whether typed requests have budgets.
+    pub(in crate::service) has_budgets: bool,
     /// The position of the last snapshot request that the service has passed, or -1.
     pub(in crate::service) snapshot_position: i64,
     /// What the last record of types says about a typed service's messages.
     pub(in crate::service) has_exact_coding: bool,
+    /// The clients whose messages a typed service converts.
+    pub(in crate::service) conversions: Conversions,
+    /// The lowest version whose clients can read its events as they are.
+    pub(in crate::service) events_version: u16,
 }
 
 /// What answering a session's queries needs.
@@ -56,6 +67,7 @@ impl Standing {
         LogFormat {
             version: self.version,
             has_packs: self.has_packs,
+            has_budgets: self.has_budgets,
         }
     }
 }

@@ -286,7 +286,7 @@ mod tests {
             Vec::new()
         }
 
-        fn compare_with_stored(&self, _: &[u8]) -> Verdict {
+        fn follow_record(&self, _: &[u8]) -> Verdict {
             Verdict::Equal
         }
 

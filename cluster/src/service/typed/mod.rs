@@ -4,11 +4,15 @@
 //! |---|---|
 //! | `verdict` | The three results of every check |
 //! | `records` | The types that the log and the snapshots have recorded, and the clients that no longer match them |
+//! | `conversions` | The earlier clients whose messages are converted |
+//! | `callbacks` | What a typed service's callbacks need beyond the public handle |
 //! | `digests` | When the whole state is hashed |
 //! | `helper` | The thread that hashes, encodes and checks a clone of the state |
 //! | `attempts` | The notes that keep such work from ending a second process |
 
 mod attempts;
+mod callbacks;
+mod conversions;
 mod digests;
 mod helper;
 mod records;
@@ -21,25 +25,16 @@ pub(super) use self::{
     records::TypeRecords,
 };
 pub use self::{
+    callbacks::{
+        Coding, coding, converted_version, declared_version, notify, own_reason, own_rejection,
+        prepare_snapshot, session_of, version_of_query,
+    },
+    conversions::Conversions,
     digests::SMALL_STATE,
     helper::{Job, Work},
     verdict::Verdict,
 };
 use super::ClusteredService;
-
-/// The beginning of the reason with which a container refuses a client that no longer matches.
-const OTHER_TYPES: &str = "this client has the types of version";
-
-/// The same for a consumer.
-const OTHER_EVENTS: &str = "this consumer has the types of version";
-
-/// Returns whether the error in a session event is that refusal, or a consumer's is for the events after an
-/// activation. Neither message has another field that could say so.
-pub fn is_for_other_types(detail: &str) -> bool {
-    let reason = detail.strip_prefix(crate::client::REJECTED);
-    reason.is_some_and(|it| it.starts_with(OTHER_TYPES))
-        || detail.starts_with(OTHER_EVENTS) && detail.contains("the events after")
-}
 
 /// The query to which a container answers with the version of its service's types, as a little-endian `u16`,
 /// and their shapes. It begins with a number that postcard cannot read, so an earlier release rejects it.
@@ -63,7 +58,17 @@ pub enum Exchange {
 }
 
 impl Exchange {
-    const ALL: [Self; 3] = [Self::Requests, Self::Queries, Self::Events];
+    /// All of them, in the order of [`Conversions`].
+    pub const ALL: [Self; 3] = [Self::Requests, Self::Queries, Self::Events];
+
+    /// Returns what a text calls these messages.
+    pub const fn messages(self) -> &'static str {
+        match self {
+            Self::Requests => "requests",
+            Self::Queries => "queries",
+            Self::Events => "events",
+        }
+    }
 }
 
 /// A kind of message that a replay shows.
@@ -101,8 +106,23 @@ pub trait TypedService {
     /// out the variants that it adds to the `recorded` ones. It rejects them until then, and may be withdrawn.
     fn shapes_in_force(&self, version: u16, recorded: &[u8]) -> Vec<u8>;
 
-    /// Compares the types with the `recorded` shapes, with which data was written.
-    fn compare_with_stored(&self, recorded: &[u8]) -> Verdict;
+    /// Returns the shapes for a client of the version `declared`. What is converted for it has its own types.
+    fn shapes_for(&self, _declared: u16, _converted: [bool; 2]) -> Vec<u8> {
+        self.shapes().to_vec()
+    }
+
+    /// Returns the clients that this build can convert to these types.
+    fn conversions(&self) -> Conversions {
+        Conversions::default()
+    }
+
+    /// Returns whether there is a conversion for these messages between the version `declared` and these types.
+    fn converts(&self, _declared: u16, _exchange: Exchange) -> bool {
+        false
+    }
+
+    /// Takes the budgets from the `recorded` shapes, with which data was written, and compares the types with those.
+    fn follow_record(&self, recorded: &[u8]) -> Verdict;
 
     /// Compares the types with a client's shapes, first by the rules of format 6, and then by the current ones.
     fn compare_with_client(&self, shapes: &[u8], exchange: Exchange) -> [Verdict; 2];

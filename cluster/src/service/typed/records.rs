@@ -8,10 +8,16 @@
 
 use taranis_runtime::sbe::{Decode as _, Message as _};
 
-use super::{Exchange, OTHER_EVENTS, OTHER_TYPES, TypedService, Verdict};
-use crate::consensus::{
-    output::Cursor,
-    types::{ExactCoding, TypeChange, TypeShapes, TypesPart},
+use super::{
+    Conversions, Exchange, TypedService, Verdict, conversions::RecordedConversions, types_of,
+};
+use crate::{
+    client::reasons::{OTHER_EVENTS, OTHER_TYPES},
+    consensus::{
+        output::Cursor,
+        types::{ExactCoding, TypeChange, TypeShapes, TypesPart},
+    },
+    service::{ClusteredService, state::Standing},
 };
 
 /// The most bytes in one part, which fits into a frame.
@@ -25,6 +31,7 @@ pub(crate) struct TypeRecords {
     is_in_log: bool,
     /// Whether the last record has ended with [`ExactCoding`].
     is_exact: bool,
+    conversions: RecordedConversions,
     changes: Vec<Change>,
     /// The changes as this release judges them, from an activation until the next record.
     revised: Option<Vec<Change>>,
@@ -104,6 +111,9 @@ impl TypeRecords {
         (self.changes, self.revised) = (changes, None);
         self.is_in_log = record.is_in_log == 1;
         self.is_exact = ExactCoding::decode(rest).is_ok();
+        self.conversions = RecordedConversions::decode(
+            rest.get(ExactCoding {}.encoded_len()..).unwrap_or_default(),
+        );
         record.shapes.clone_into(&mut self.shapes);
         true
     }
@@ -112,13 +122,17 @@ impl TypeRecords {
     pub(in crate::service) fn for_log(
         &self,
         (service_id, version): (i32, u16),
-        service: &dyn TypedService,
+        service: &dyn ClusteredService,
     ) -> Vec<Vec<u8>> {
-        let shapes = service.shapes_in_force(version, &self.shapes);
+        let Some(typed) = types_of(service, version) else {
+            return Vec::new();
+        };
+        let shapes = typed.shapes_in_force(version, &self.shapes);
         let changes = self.revised.as_ref().unwrap_or(&self.changes);
+        let conversions = self.conversions.announcing(service, version);
         Self::split(
             (service_id, version),
-            &Self::encode(changes, &shapes, true, true),
+            &Self::encode(changes, &shapes, true, Some(&conversions)),
         )
     }
 
@@ -130,12 +144,18 @@ impl TypeRecords {
     ) -> Vec<Vec<u8>> {
         let recorded = Some(&*self.shapes).filter(|it| !it.is_empty());
         let shapes = recorded.or_else(|| service.map(TypedService::shapes));
-        let record =
-            shapes.map(|it| Self::encode(&self.changes, it, self.is_in_log, self.is_exact));
+        let exact = Some(&self.conversions).filter(|_| self.is_exact);
+        let record = shapes.map(|it| Self::encode(&self.changes, it, self.is_in_log, exact));
         Self::split((service_id, version), &record.unwrap_or_default())
     }
 
-    fn encode(changes: &[Change], shapes: &[u8], is_in_log: bool, is_exact: bool) -> Vec<u8> {
+    /// Only a record with the exact coding has conversions.
+    fn encode(
+        changes: &[Change],
+        shapes: &[u8],
+        is_in_log: bool,
+        exact: Option<&RecordedConversions>,
+    ) -> Vec<u8> {
         let mut record = Vec::new();
         for change in changes {
             let change = TypeChange {
@@ -153,8 +173,9 @@ impl TypeRecords {
             let shapes = &change.earlier;
             record.extend(TypeShapes { is_in_log, shapes }.to_vec());
         }
-        if is_exact {
+        if let Some(conversions) = exact {
             record.extend(ExactCoding {}.to_vec());
+            conversions.encode(&mut record);
         }
         record
     }
@@ -181,9 +202,13 @@ impl TypeRecords {
         self.is_exact
     }
 
-    /// Compares a build's types with those of the data.
+    pub(in crate::service) const fn conversions(&self) -> Conversions {
+        self.conversions.in_force
+    }
+
+    /// Gives a build the types of the data, and returns how its own compare.
     pub(in crate::service) fn compare(&self, service: &dyn TypedService) -> Verdict {
-        service.compare_with_stored(&self.shapes)
+        service.follow_record(&self.shapes)
     }
 
     /// Notes which clients no longer match after an activation. `cursor` is the end of the output stream. Returns
@@ -192,8 +217,14 @@ impl TypeRecords {
         &mut self,
         new: Option<&dyn TypedService>,
         cursor: Cursor,
+        standing: &Standing,
+        previous: u16,
     ) -> Verdict {
         let old = std::mem::take(&mut self.shapes);
+        // Before the mark, a member of an older release may apply this.
+        if standing.has_budgets {
+            self.conversions.activate(standing.version);
+        }
         let Some(new) = new else {
             return Verdict::Equal;
         };
@@ -215,7 +246,23 @@ impl TypeRecords {
                     },
                 })
             };
-            let [first, verdict] = new.compare_with_client(&old, exchange);
+            let mut verdicts = new.compare_with_client(&old, exchange);
+            // The same bytes may have another meaning now.
+            if self
+                .conversions
+                .in_force
+                .of(Some(previous), exchange)
+                .is_some()
+                && new.converts(previous, exchange)
+            {
+                for verdict in verdicts.iter_mut().filter(|it| it.difference().is_none()) {
+                    *verdict = Verdict::Different {
+                        path: format!("{exchange:?}"),
+                        detail: "have a conversion".to_owned(),
+                    };
+                }
+            }
+            let [first, verdict] = verdicts;
             self.changes.extend(change(&first));
             revised.extend(change(&verdict));
             verdict
@@ -228,9 +275,19 @@ impl TypeRecords {
     /// Returns the shapes of the events that a consumer with this version may read, unless they are those in force.
     /// They are empty if they were not recorded.
     pub(in crate::service) fn earlier_events(&self, declared: u16) -> Option<&[u8]> {
+        Some(&self.change_after(declared, Exchange::Events)?.earlier)
+    }
+
+    fn change_after(&self, version: u16, exchange: Exchange) -> Option<&Change> {
+        (self.changes.iter()).find(|it| it.exchange == exchange && it.version > version)
+    }
+
+    /// Returns the version of the last change of the events, or 0.
+    pub(in crate::service) fn events_version(&self) -> u16 {
         let mut changes = self.changes.iter();
-        let change = changes.find(|it| it.is_of_events() && it.version > declared)?;
-        Some(&change.earlier)
+        changes
+            .rfind(|it| it.is_of_events())
+            .map_or(0, |it| it.version)
     }
 
     /// Returns whether an activation has left any clients behind.
@@ -245,8 +302,10 @@ impl TypeRecords {
         declared: Option<u16>,
         exchange: Exchange,
     ) -> Option<String> {
-        let (declared, mut changes) = (declared?, self.changes.iter());
-        let change = changes.find(|it| it.exchange == exchange && it.version > declared)?;
+        if self.conversions.in_force.of(declared, exchange).is_some() {
+            return None;
+        }
+        let (declared, change) = (declared?, self.change_after(declared?, exchange)?);
         Some(format!(
             "{OTHER_TYPES} {declared}, which version {} has changed: {}",
             change.version, change.conflict

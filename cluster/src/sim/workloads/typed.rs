@@ -22,7 +22,7 @@ impl TypedService for TimerWorkload {
         SHAPES.to_vec()
     }
 
-    fn compare_with_stored(&self, recorded: &[u8]) -> Verdict {
+    fn follow_record(&self, recorded: &[u8]) -> Verdict {
         if recorded == SHAPES {
             return Verdict::Equal;
         }
@@ -33,7 +33,7 @@ impl TypedService for TimerWorkload {
     }
 
     fn compare_with_client(&self, shapes: &[u8], _exchange: Exchange) -> [Verdict; 2] {
-        std::array::from_fn(|_| self.compare_with_stored(shapes))
+        std::array::from_fn(|_| self.follow_record(shapes))
     }
 
     fn hash(&self, length_max: usize) -> Option<Hashing> {

@@ -114,12 +114,13 @@ fn function(stored: &Type, name: &str) -> TokenStream {
 
 /// Returns the statement that writes the value behind a reference.
 pub(crate) fn write(own: &Type, via: Option<&Type>, reference: &TokenStream) -> TokenStream {
-    let write = function(via.unwrap_or(own), "write");
-    let Some(via) = via else {
-        return quote!(#write(#reference, __to););
+    let write = match via {
+        Some(via) => {
+            quote_spanned!(via.span()=> ::taranis::typed::derived::write_stored::<#own, #via>)
+        }
+        None => function(own, "write"),
     };
-    let convert = quote_spanned!(via.span()=> ::taranis::typed::derived::to_stored::<#own, #via>);
-    quote!(#write(&#convert(#reference), __to);)
+    quote!(#write(#reference, __to);)
 }
 
 /// Returns the expression that reads a value.

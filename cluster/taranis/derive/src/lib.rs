@@ -1,11 +1,13 @@
 //! The macro `#[derive(Data)]`. This crate is not for users, and changes freely. Use the macro through the crate
 //! `taranis`, which documents it.
 //!
-//! `attributes` reads the options, `fields` makes the code for a list of fields, and this file puts a type together.
+//! `attributes` reads the options, `fields` makes the code for a list of fields, `order` finds hash tables, and
+//! this file puts a type together.
 #![forbid(unsafe_code)]
 
 mod attributes;
 mod fields;
+mod order;
 
 use proc_macro2::{Ident, TokenStream, TokenTree};
 use quote::{ToTokens as _, quote};
@@ -52,6 +54,7 @@ fn implement(input: &DeriveInput) -> Result<TokenStream> {
             return Err(Error::new(name.span(), text));
         }
     };
+    let checks = order::checks(&input.data, options.via.is_some());
     let rebuild = options.rebuild.map(|function| {
         quote! {
             let mut value = value;
@@ -63,7 +66,7 @@ fn implement(input: &DeriveInput) -> Result<TokenStream> {
     let own_bounds = clause.into_iter().flat_map(|it| &it.predicates);
     Ok(quote! {
         const _: () = {
-            use ::taranis::typed::derived as derive;
+            use ::taranis::typed::derived::{self as derive, AnyOrder as _};
 
             #[automatically_derived]
             #[allow(clippy::redundant_closure_call, reason = "a function may be a closure")]
@@ -90,6 +93,7 @@ fn implement(input: &DeriveInput) -> Result<TokenStream> {
                 }
 
                 fn shape(__shapes: &mut derive::ShapeBuilder) -> usize {
+                    #checks
                     #shape
                 }
             }

@@ -1,4 +1,4 @@
-//! The replicated service: an order book with price-time priority.
+//! Version 1 of the replicated service: an order book with price-time priority.
 
 use taranis::cluster::Rejection;
 use taranis::typed::{Context, Data, Service};

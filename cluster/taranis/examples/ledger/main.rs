@@ -6,11 +6,11 @@ use std::{env, error::Error, process::ExitCode};
 
 use taranis::Program;
 use taranis::cluster::{Cursor, Rejection};
-use taranis::typed::{Consumer, Context, Data, Service, Typed};
+use taranis::typed::{Consumer, Context, Data, Lookup, Service, Typed};
 
 /// The balances. Account 0 is the bank's, which alone may be overdrawn.
 #[derive(Clone, Default, Data)]
-struct Ledger(imbl::HashMap<u32, i128>);
+struct Ledger(Lookup<imbl::HashMap<u32, i128>>);
 
 #[derive(Debug, Data)]
 struct Transfer {

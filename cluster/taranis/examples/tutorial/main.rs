@@ -7,13 +7,13 @@ use std::{env, error::Error, process::ExitCode};
 
 use taranis::Program;
 use taranis::cluster::{Query, QueryError, Rejection, endpoints_from_env};
-use taranis::typed::{Client, Context, Data, Service, Typed};
+use taranis::typed::{Client, Context, Data, Lookup, Service, Typed};
 
 const ENDPOINTS: &str = "0=127.0.0.1:9002,1=127.0.0.1:9102,2=127.0.0.1:9202";
 
 /// The state. A snapshot clones it, which takes no time with `imbl`.
 #[derive(Clone, Default, Data)]
-pub struct Store(imbl::HashMap<String, String>);
+pub struct Store(Lookup<imbl::HashMap<String, String>>);
 
 #[derive(Data)]
 pub enum Request {

@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 use rust_decimal::Decimal;
 use taranis::cluster::{Query, QueryError, Rejection};
-use taranis::typed::{Context, Data, Service, Typed};
+use taranis::typed::{Context, Data, Lookup, Service, Typed};
 use uuid::Uuid;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Data)]
@@ -42,10 +42,10 @@ pub struct Totals {
 #[derive(Clone, Default, Data)]
 pub struct Book {
     /// The orders of one price are in the order of their arrival.
-    levels: imbl::HashMap<String, imbl::OrdMap<Money, imbl::Vector<Order>>>,
-    places: imbl::HashMap<Uuid, (String, Money)>,
+    levels: Lookup<imbl::HashMap<String, imbl::OrdMap<Money, imbl::Vector<Order>>>>,
+    places: Lookup<imbl::HashMap<Uuid, (String, Money)>>,
     /// What each account was paid for its last order, as a negative amount. A low price gives a negative zero.
-    rebates: imbl::HashMap<u32, Money>,
+    rebates: Lookup<imbl::HashMap<u32, Money>>,
     requests: u64,
 }
 
@@ -53,13 +53,13 @@ pub struct Book {
 #[derive(Clone, Default, Data)]
 pub struct ChargingBook {
     book: Book,
-    fees: imbl::HashMap<u32, Money>,
+    fees: Lookup<imbl::HashMap<u32, Money>>,
 }
 
 pub fn both_versions() -> Typed<ChargingBook> {
     Typed::<Book>::default().then(|book| ChargingBook {
         book,
-        fees: imbl::HashMap::new(),
+        fees: Lookup::default(),
     })
 }
 
@@ -101,7 +101,7 @@ impl Book {
             }
             Request::Cancel(id) => {
                 let (instrument, price) = self.places.remove(&id).ok_or("no such order")?;
-                let orders = &mut self.levels[&instrument][&price];
+                let orders = &mut self.levels.entry(instrument).or_default()[&price];
                 let at = orders.iter().position(|it| it.id == id);
                 Event::Cancelled(id, orders.remove(at.expect("it has a place")).entered)
             }
@@ -129,7 +129,7 @@ impl Service for Book {
     }
 
     fn answer(&self, (): (), _: &Query<'_>) -> Result<Totals, QueryError> {
-        let levels = self.levels.values().flat_map(|it| it.values());
+        let levels = self.levels.sorted().flat_map(|it| it.1.values());
         Ok(Totals {
             resting: levels.map(|it| it.len() as u64).sum(),
             requests: self.requests,

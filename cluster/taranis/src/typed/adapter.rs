@@ -1,25 +1,25 @@
 //! Runs a typed service as a [`ClusteredService`], with the types of the version that is in force.
 
-use std::{cell::OnceCell, marker::PhantomData, ops::RangeInclusive};
+use std::{marker::PhantomData, ops::RangeInclusive};
 
 use taranis_cluster::service::{
-    cluster::{declared_version, has_exact_coding},
     safeguards::note_typed_digest,
     typed::{
-        Exchange, Hashing, MessageKind, SMALL_STATE, ServiceTypes, TypedService, Verdict, Work,
-        service_types,
+        Exchange, SMALL_STATE, ServiceTypes, TypedService as _, coding, converted_version,
+        declared_version, own_reason, own_rejection, service_types, version_of_query,
     },
 };
 
 use super::{
-    CodecError,
-    codec::{decode, decode_all, encode_into},
-    data::{Encoder, Form, Reader},
-    digest,
-    service::{Context, Service, last_version},
-    shape::Tolerance,
+    CodecError, Context,
+    codec::encode_into,
+    current::Current,
+    data::{Encoder, Form},
+    service::{Service, last_version},
     snapshot,
-    types::{Root, Types},
+    steps::{Step, Steps},
+    types::{CURRENT, Root},
+    upgrade::assert_follows,
 };
 use crate::cluster::{
     ClientSession, CloseReason, Cluster, ClusteredService, NewLeadershipTermEvent, Query,
@@ -38,27 +38,27 @@ use crate::cluster::{
 /// state and one more copy.
 ///
 /// A service that wraps a `Typed` has the snapshots, but no record of the types, and so keeps the former coding
-/// (09 §19.4 Y 14) for what it sends. Its [`digest`](ClusteredService::digest) is `None` for a state of over 32 KiB.
-#[derive(Default)]
+/// (09 §19.4 Y 14) for what it sends, decodes requests without budgets, and converts no clients. Its [`digest`](ClusteredService::digest) is `None` for a state of over 32 KiB.
 #[non_exhaustive]
 pub struct Typed<S> {
     current: Current<S>,
     /// The service of the earlier versions, while one of them is in force. `current` is unused until then.
     earlier: Option<Box<dyn Earlier<S>>>,
-    /// The lowest version, unless it is `S::VERSION`.
-    first_version: Option<u16>,
-    buffer: Vec<u8>,
+    first_version: u16,
+    /// For what the service sends, and for the request of an earlier client.
+    output: [Vec<u8>; 2],
+    input: [Vec<u8>; 2],
 }
 
-/// The state of a service's latest version, and its types.
-#[derive(Default)]
-struct Current<S> {
-    state: S,
-    types: OnceCell<Types>,
+impl<S: Service> Default for Typed<S> {
+    fn default() -> Self {
+        let upgrade = S::upgrade();
+        Self::after(upgrade.earlier.map(|make| make()), upgrade.steps)
+    }
 }
 
 /// A service whose state can be converted to an `S`.
-trait Earlier<S>: Send {
+pub(super) trait Earlier<S>: Send {
     fn service(&self) -> &dyn ClusteredService;
     fn service_mut(&mut self) -> &mut dyn ClusteredService;
     /// Returns whether the types in force can read a query.
@@ -78,7 +78,7 @@ impl<P: Service, S, F: FnOnce(P) -> S + Send> Earlier<S> for (Typed<P>, F) {
     fn reads_query(&self, bytes: &[u8]) -> bool {
         let earlier = self.0.earlier.as_ref();
         earlier.map_or_else(
-            || decode::<P::Query>(bytes).is_ok(),
+            || self.0.current.query(bytes).is_ok(),
             |it| it.reads_query(bytes),
         )
     }
@@ -97,19 +97,25 @@ impl<S: Service> Typed<S> {
     /// and how a snapshot is written, so that old and new builds agree. `convert` then makes the new state,
     /// at the same log position on all members. A log that begins in the new version begins with its default.
     ///
-    /// Clients are not converted. Those of the earlier version keep working if the types of the messages
-    /// have only gained variants at their ends, or wider integers. Otherwise they are refused.
+    /// Clients of the earlier version keep working if the types of the messages have only gained variants at their
+    /// ends, or wider integers. For any other change, implement [`Service::upgrade`] in place of this.
     pub fn then<N: Service>(self, convert: impl FnOnce(S) -> N + Send + 'static) -> Typed<N> {
-        const {
-            assert!(
-                N::VERSION > S::VERSION && N::VERSION > S::LAST_VERSION,
-                "the next service needs a higher VERSION"
-            )
-        };
-        Typed {
-            first_version: Some(*self.versions().start()),
-            earlier: Some(Box::new((self, convert))),
-            ..Typed::default()
+        assert_follows::<S, N>();
+        let declared = Some(N::upgrade().steps).filter(|it| !it.is_empty());
+        let steps =
+            declared.unwrap_or_else(|| self.current.steps.clone().and(Step::between::<S, N>()));
+        Typed::after(Some(Box::new((self, convert))), steps)
+    }
+
+    fn after(earlier: Option<Box<dyn Earlier<S>>>, steps: Steps) -> Self {
+        Self {
+            current: Current::new(steps),
+            first_version: earlier
+                .as_ref()
+                .map_or(S::VERSION, |it| *it.service().versions().start()),
+            earlier,
+            output: Default::default(),
+            input: Default::default(),
         }
     }
 
@@ -130,7 +136,7 @@ impl<S: Service> Typed<S> {
         session: Option<ClientSession>,
         apply: impl FnOnce(&mut S, &mut Context<'_, '_, S>) -> Result<(), Rejection>,
     ) -> Result<(), ServiceError> {
-        let form = if has_exact_coding(cluster) {
+        let form = if coding(cluster).is_exact {
             Form::Compared
         } else {
             Form::Former
@@ -138,7 +144,8 @@ impl<S: Service> Typed<S> {
         let mut context = Context {
             cluster,
             session,
-            buffer: &mut self.buffer,
+            buffers: &mut self.output,
+            steps: &self.current.steps,
             form,
             service: PhantomData,
         };
@@ -193,15 +200,32 @@ impl<S: Service> ClusteredService for Typed<S> {
             self.service_mut()
                 .on_session_message(cluster, session, timestamp, message)
         );
+        let (current, coding) = (&self.current, coding(cluster));
+        let version = session.and_then(|it| converted_version(cluster, it, Exchange::Requests));
+        let request = match version.filter(|it| current.converts(*it, Exchange::Requests)) {
+            None => current.request(message, coding),
+            Some(it) => {
+                (current
+                    .steps
+                    .forward(it, Exchange::Requests, message, coding, &mut self.input))
+                .and_then(|bytes| {
+                    current
+                        .types()
+                        .decode_input(Root::Request, bytes, coding, None)
+                })
+            }
+        };
+        let request = request.map_err(|error| undecodable(error, cluster, session))?;
         self.on_event(cluster, session, |state, context| {
-            let mut reader = Reader::of_message(message);
-            reader.is_former = context.form == Form::Former;
-            // Members compare rejections, and a type may have another name in the next build.
-            let request = decode_all(reader, "a request of this service")
-                .map_err(|error| undecodable(error, context, session))?;
-            let response = state.apply(context, request)?;
+            let response = state.apply(context, request).map_err(own_rejection)?;
             if let Some(session) = session {
-                let bytes = Encoder::encode(&response, context.form, context.buffer);
+                let [bytes, spare] = context.buffers;
+                Encoder::encode(&response, context.form, bytes);
+                if let Some(version) = version {
+                    context
+                        .steps
+                        .back(version, Exchange::Requests, bytes, spare)?;
+                }
                 session.send(context.cluster, bytes)?;
             }
             Ok(())
@@ -273,22 +297,41 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
-        let decoded = decode_all(Reader::of_message(query.bytes), "a query of this service");
-        match &self.earlier {
-            Some(earlier) if decoded.is_ok() && !earlier.reads_query(query.bytes) => {
-                let text = format!(
-                    "this query needs version {}, which is not active",
-                    S::VERSION
-                );
-                Err(QueryError::Rejected(text))
+        let (current, mut buffers) = (&self.current, <[Vec<u8>; 2]>::default());
+        if let Some(earlier) = &self.earlier {
+            if earlier.reads_query(query.bytes) || current.query(query.bytes).is_err() {
+                return earlier.service().on_query(query, answer);
             }
-            Some(earlier) => earlier.service().on_query(query, answer),
-            None => {
-                let decoded = decoded.map_err(QueryError::rejected)?;
-                encode_into(&self.current.state.answer(decoded, query)?, answer);
-                Ok(())
-            }
+            let text = format!(
+                "this query needs version {}, which is not active",
+                S::VERSION
+            );
+            return Err(QueryError::Rejected(text));
         }
+        let version = version_of_query(query);
+        let bytes = match version {
+            Some(it) => {
+                (current.steps).forward(it, Exchange::Queries, query.bytes, CURRENT, &mut buffers)
+            }
+            None => Ok(query.bytes),
+        };
+        let decoded = bytes.and_then(|it| current.query(it));
+        match current
+            .state
+            .answer(decoded.map_err(QueryError::rejected)?, query)
+        {
+            Ok(typed) => encode_into(&typed, answer),
+            Err(QueryError::Rejected(reason)) => {
+                return Err(QueryError::Rejected(own_reason(reason)));
+            }
+            Err(other) => return Err(other),
+        };
+        let converted =
+            version.map(|it| (current.steps).back(it, Exchange::Queries, answer, &mut buffers[0]));
+        converted
+            .transpose()
+            .map(drop)
+            .map_err(QueryError::rejected)
     }
 
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
@@ -303,7 +346,7 @@ impl<S: Service> ClusteredService for Typed<S> {
     ) -> Result<(), ServiceError> {
         self.begin_in(cluster.version());
         defer!(self.service_mut().on_load_snapshot(cluster, snapshot));
-        self.current.state = snapshot::load(cluster, snapshot)?;
+        self.current.state = snapshot::load(self.current.types(), cluster, snapshot)?;
         Ok(())
     }
 
@@ -324,7 +367,7 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn versions(&self) -> RangeInclusive<u16> {
-        self.first_version.unwrap_or(S::VERSION)..=last_version::<S>()
+        self.first_version..=last_version::<S>()
     }
 
     fn state_for_invoker(&self) -> Option<&dyn std::any::Any> {
@@ -337,53 +380,5 @@ impl<S: Service> ClusteredService for Typed<S> {
             Some(earlier) if version < S::VERSION => earlier.service().types(version),
             _ => Some(service_types(&self.current)),
         }
-    }
-}
-
-impl<S: Service> Current<S> {
-    fn types(&self) -> &Types {
-        self.types.get_or_init(Types::of::<S>)
-    }
-}
-
-impl<S: Service> TypedService for Current<S> {
-    fn types_version(&self) -> u16 {
-        S::VERSION
-    }
-
-    fn shapes(&self) -> &[u8] {
-        self.types().encoded()
-    }
-
-    fn shapes_in_force(&self, version: u16, recorded: &[u8]) -> Vec<u8> {
-        let awaits_version = version < last_version::<S>();
-        let within = awaits_version.then(|| self.types().encoded_within(recorded));
-        within.flatten().unwrap_or_else(|| self.shapes().to_vec())
-    }
-
-    fn compare_with_stored(&self, recorded: &[u8]) -> Verdict {
-        self.types().compare_with_stored(recorded)
-    }
-
-    fn compare_with_client(&self, shapes: &[u8], exchange: Exchange) -> [Verdict; 2] {
-        [Tolerance::Activation, Tolerance::Client]
-            .map(|it| self.types().compare_with_client(shapes, exchange, it))
-    }
-
-    fn hash(&self, length_max: usize) -> Option<Hashing> {
-        digest::of_whole(&self.state, length_max, &|| true)
-    }
-
-    fn hash_of_clone(&self) -> Work<Hashing> {
-        digest::of_clone(&self.state, self.types().is_state_shallow)
-    }
-
-    fn describe(&self, kind: MessageKind, bytes: &[u8]) -> Option<String> {
-        let root = match kind {
-            MessageKind::Request => decode::<S::Request>(bytes).map(|_| Root::Request),
-            MessageKind::Response => decode::<S::Response>(bytes).map(|_| Root::Response),
-            MessageKind::Event => decode::<S::Event>(bytes).map(|_| Root::Event),
-        };
-        self.types().describe(root.ok()?, bytes)
     }
 }

@@ -11,12 +11,15 @@ use std::{
 };
 
 use taranis_cluster::{
-    client::typed::{hold_messages, non_blocking, session_count},
+    client::typed::{Reply, hold_messages, non_blocking, session_count},
     module::SERVICES_MAX,
     service::typed::{EVENT_TYPES_QUERY, Exchange, TYPES_QUERY, Verdict},
 };
 
-use super::{ClientState, CodecError, types::Types};
+use super::{
+    ClientState, CodecError, Data, Notification,
+    types::{Root, Types},
+};
 use crate::{
     Now,
     cluster::{BlockingClient, ClusterClient, ClusterError, QueryOptions},
@@ -37,9 +40,18 @@ pub(super) struct Agreement {
     search: Option<Search>,
     /// The last result that has allowed them.
     verdict: Option<Verdict>,
+    /// The service that has matched last.
+    matched: Option<Matched>,
     /// What follows from the last difference.
     conflict_state: ClientState,
     retry_ns: i64,
+}
+
+#[derive(Clone, Copy)]
+struct Matched {
+    service_id: i32,
+    version: u16,
+    has_same_events: bool,
 }
 
 /// The questions to the cluster so far.
@@ -68,6 +80,7 @@ impl Agreement {
             allowed_session: None,
             search: Some(Search::default()),
             verdict: None,
+            matched: None,
             conflict_state: ClientState::Retrying,
             retry_ns: i64::MIN,
         }
@@ -93,9 +106,47 @@ impl Agreement {
         self.search.get_or_insert_default();
     }
 
-    /// Returns the state of a client whose poll has failed with [`ClusterError::Codec`].
+    /// Returns the state of a client whose poll has failed for its types.
     pub(super) const fn conflict_state(&self) -> ClientState {
         self.conflict_state
+    }
+
+    /// Returns the version of the types of the service that has matched.
+    pub(super) fn service_version(&self) -> Option<u16> {
+        Some(self.matched?.version)
+    }
+
+    /// Decodes a notification, unless it is from another service. The members judge the events of later versions.
+    #[inline]
+    pub(super) fn notification<E: Data>(
+        &self,
+        reply: &Reply<'_>,
+        types: &Types,
+    ) -> Option<Notification<E>> {
+        let &Reply::Notification {
+            log_position,
+            service_id,
+            types_version,
+            bytes,
+        } = reply
+        else {
+            return None;
+        };
+        let is_readable = match self.matched {
+            _ if types_version == 0 => false,
+            Some(it) if it.service_id != i32::from(service_id) => return None,
+            Some(it) if it.version == types_version => it.has_same_events,
+            matched => types_version >= types.version && (matched.is_some() || service_id == 0),
+        };
+        let event = is_readable
+            .then(|| types.decode_output(Root::Event, bytes).ok())
+            .flatten();
+        Some(
+            event.map_or(Notification::Missed, |event| Notification::Event {
+                event,
+                log_position,
+            }),
+        )
     }
 
     /// Lets the messages from an earlier session go to a cluster that has replaced their types, and so rejects them.
@@ -209,6 +260,11 @@ impl Agreement {
             }
             Ok(service) => match service.compare(types, self.exchange) {
                 Ok(verdict) => {
+                    self.matched = Some(Matched {
+                        service_id: search.passed,
+                        version: service.version,
+                        has_same_events: service.compare(types, Exchange::Events).is_ok(),
+                    });
                     self.allow(verdict);
                     return Ok(());
                 }
@@ -228,7 +284,10 @@ impl Agreement {
         if self.exchange == Exchange::Requests && search.passed < SERVICES_MAX as i32 {
             self.search = Some(search);
         } else if let Some(conflict) = search.conflict {
-            return Err(conflict.into());
+            return Err(match self.conflict_state {
+                ClientState::Retrying => conflict.into(),
+                _ => ClusterError::OtherVersion { detail: conflict.0 },
+            });
         } else {
             self.allow(unanswered(search.silence.unwrap_or_default()));
         }
@@ -308,6 +367,7 @@ const fn is_refusal(error: &ClusterError) -> bool {
     matches!(
         error,
         ClusterError::QueryRejected { .. }
+            | ClusterError::Undecodable { .. }
             | ClusterError::QueriesUnsupported { .. }
             | ClusterError::Unanswerable { .. }
     )
@@ -319,11 +379,7 @@ pub(super) fn unanswered(why: impl Display) -> Verdict {
 
 /// Logs a comparison that has not checked everything.
 pub(super) fn log(verdict: &Verdict, exchange: Exchange) {
-    let messages = match exchange {
-        Exchange::Requests => "requests",
-        Exchange::Queries => "queries",
-        Exchange::Events => "events",
-    };
+    let messages = exchange.messages();
     if matches!(verdict, Verdict::NotChecked { .. }) {
         warn(format_args!(
             "the types of this client's {messages}: {verdict}"

@@ -1,34 +1,38 @@
 //! The blocking client that takes a service's types.
 
-use std::marker::PhantomData;
+use std::{collections::VecDeque, time::Duration};
 
 use taranis_cluster::{
     client::{
         connection::client_of,
-        typed::{declare_version, non_blocking, request_guarded},
+        typed::{declare_version, non_blocking, request_guarded, take_notifications, take_replies},
     },
     service::typed::Exchange,
 };
 
 use super::{
+    Notification,
     agreement::{Agreement, QueryAgreements},
-    codec::{decode, encode_into},
+    codec::encode_into,
     service::{Service, last_version},
-    types::Types,
+    types::{Root, Types},
 };
-use crate::cluster::{ClusterClient, ClusterConnection, ClusterError, QueryOptions};
+use crate::{
+    Now,
+    cluster::{ClusterClient, ClusterConnection, ClusterError, QueryOptions},
+};
 
 /// A blocking client of the service `S`. It starts a media driver if none runs, and leaves signals alone.
 ///
 /// Before the first request and the first query of each session, it compares its types with those of the version in force.
 #[non_exhaustive]
-pub struct Client<S> {
+pub struct Client<S: Service> {
     connection: ClusterConnection,
     buffer: Vec<u8>,
     types: Types,
     requests: Agreement,
     queries: QueryAgreements,
-    service: PhantomData<fn() -> S>,
+    notifications: VecDeque<Notification<S::Event>>,
 }
 
 impl<S: Service> Client<S> {
@@ -49,29 +53,30 @@ impl<S: Service> Client<S> {
     /// Fails like [`ClusterConnection::open_with`].
     pub fn connect_with(mut client: ClusterClient) -> Result<Self, ClusterError> {
         declare_version(&mut client, last_version::<S>());
+        take_replies(&mut client, |_| {});
         Ok(Self {
             connection: ClusterConnection::open_with(client)?,
             buffer: Vec::new(),
             types: Types::of::<S>(),
             requests: Agreement::new(Exchange::Requests),
             queries: QueryAgreements::default(),
-            service: PhantomData,
+            notifications: VecDeque::new(),
         })
     }
 
     /// Sends a request, and waits for its response.
     ///
     /// # Errors
-    /// Fails like [`BlockingClient::request`](crate::cluster::BlockingClient::request), or with
-    /// [`ClusterError::Codec`], which also says where the cluster's types differ. The reason of a
-    /// [`Rejection`](crate::cluster::Rejection) is in [`ClusterError::rejection`].
+    /// Fails like [`BlockingClient::request`](crate::cluster::BlockingClient::request), and with
+    /// [`ClusterError::Rejected`] for the service's own [`Rejection`](crate::cluster::Rejection). If the cluster's types
+    /// differ, it fails with [`ClusterError::OtherVersion`], or within one version with [`ClusterError::Codec`].
     pub fn request(&mut self, request: &S::Request) -> Result<S::Response, ClusterError> {
         let (connection, types) = (&mut self.connection, &self.types);
         let request = encode_into(request, &mut self.buffer);
         (self.requests).reach(connection, types, QueryOptions::default())?;
         let guard = |client: &mut _, now| self.requests.poll(client, types, now).map(drop);
         let response = request_guarded(connection, request, guard)?;
-        Ok(decode(response)?)
+        Ok(types.decode_output(Root::Response, response)?)
     }
 
     /// Asks the leader. The answer reflects every request that has had its response.
@@ -97,14 +102,46 @@ impl<S: Service> Client<S> {
         let agreement = &mut self.queries.of(options).0;
         loop {
             agreement.reach(connection, types, options)?;
-            let answer = connection
-                .query_with(options, query)
-                .and_then(|it| Ok((decode(it.bytes)?, it.log_position)));
+            let answer = connection.query_with(options, query).and_then(|it| {
+                Ok((
+                    types.decode_output(Root::Answer, it.bytes)?,
+                    it.log_position,
+                ))
+            });
             // The answer on a new session may be from a cluster with other types.
             let is_timeout = matches!(answer, Err(ClusterError::QueryUnanswered { .. }));
             if is_timeout || agreement.holds_for(non_blocking(connection)) {
                 return answer;
             }
+        }
+    }
+
+    /// Returns the next [notification](super::Context::notify), or `None` if there is none within `timeout`. Those
+    /// that arrive during a request or a query wait for this call. It also keeps the session alive.
+    ///
+    /// # Errors
+    /// Fails like [`BlockingClient::poll`](crate::cluster::BlockingClient::poll), or if the types of the requests differ.
+    pub fn next_notification(
+        &mut self,
+        timeout: Duration,
+    ) -> Result<Option<Notification<S::Event>>, ClusterError> {
+        let (connection, types, began_ns) =
+            (&mut self.connection, &self.types, Now::read().mono_ns);
+        let mut has_polled = false;
+        loop {
+            (self.requests).reach(connection, types, QueryOptions::default())?;
+            if self.notifications.is_empty() {
+                take_notifications(connection, |it| {
+                    self.notifications
+                        .extend(self.requests.notification(&it, types))
+                });
+            }
+            let waited = Duration::from_nanos((Now::read().mono_ns - began_ns).unsigned_abs());
+            if !self.notifications.is_empty() || has_polled && waited >= timeout {
+                return Ok(self.notifications.pop_front());
+            }
+            connection.idle_for(Duration::ZERO, |_| {})?;
+            has_polled = true;
         }
     }
 

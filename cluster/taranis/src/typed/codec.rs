@@ -22,11 +22,11 @@ pub struct CodecError(pub(super) String);
 /// check that the service has the same type.
 ///
 /// # Errors
-/// Every value of a [`Data`] type has an encoding, so this returns no error.
+/// Fails unless the bytes [decode], as those of a value with over 128 levels do not.
 pub fn encode<T: Data>(value: &T) -> Result<Vec<u8>, CodecError> {
     let mut bytes = Vec::new();
     encode_into(value, &mut bytes);
-    Ok(bytes)
+    decode::<T>(&bytes).map(|_| bytes)
 }
 
 /// Encodes a message that members do not compare. It replaces the contents of `buffer`.
@@ -36,11 +36,12 @@ pub(super) fn encode_into<'b>(value: &impl Data, buffer: &'b mut Vec<u8>) -> &'b
 }
 
 /// Returns the message that has exactly these bytes. The memory and the time that this takes are bounded by
-/// their number.
+/// their number times the size of the largest type.
 ///
 /// # Errors
 /// Fails if the bytes are too few, too many, invalid for the type, or nested more than 128 levels deep, if
-/// they hold 65,536 more elements than bytes, or if one of the type's conversions panics.
+/// they hold 65,536 more elements than bytes, or a decimal or a timestamp of over 128 bytes, or if one of the type's
+/// conversions panics.
 #[inline]
 pub fn decode<T: Data>(bytes: &[u8]) -> Result<T, CodecError> {
     let name = type_name::<T>();
@@ -67,7 +68,14 @@ pub(super) fn decode_all<T: Data>(
         Ok(Err(invalid)) => invalid.to_string(),
         Err(_) => "their decoding has panicked".to_owned(),
     };
-    Err(CodecError(format!("{length} bytes are not {what}: {why}")))
+    Err(CodecError::of(length, what, why))
+}
+
+impl CodecError {
+    #[cold]
+    pub(super) fn of(length: usize, what: impl fmt::Display, why: impl fmt::Display) -> Self {
+        Self(format!("{length} bytes are not {what}: {why}"))
+    }
 }
 
 impl fmt::Display for CodecError {

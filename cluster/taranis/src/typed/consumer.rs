@@ -6,17 +6,16 @@ use rustix::event::{PollFd, PollFlags, poll};
 use taranis_cluster::{
     client::{
         connection::{ClientDriver, client_of},
-        typed::{client_of_consumer, declare_version},
+        typed::{client_of_consumer, declare_version, is_outdated, redeclare_version},
     },
-    service::typed::{Exchange, is_for_other_types},
+    service::typed::Exchange,
 };
 
 use super::{
     agreement::{Agreement, RETRY_NS},
-    codec::decode,
+    reading::Reading,
     service::{Service, last_version},
     state::{ClientState, Trouble},
-    types::Types,
 };
 use crate::{
     Now,
@@ -28,13 +27,14 @@ use crate::{
 /// A reader of the events that the service `S` publishes. As an iterator, it blocks and never ends. An agent or a
 /// loop [polls](Self::poll) it instead.
 ///
-/// Each event comes with the cursor after it. Store the two together, and resume from that cursor.
+/// Each event comes with the cursor after it. Store the two together, and resume from that cursor. Events of earlier
+/// versions are converted as [`Service::upgrade`] says.
 #[non_exhaustive]
 pub struct Consumer<S: Service> {
     /// It is `None` only while the consumer is dropped.
     consumer: Option<cluster::Consumer>,
     received: VecDeque<Result<(S::Event, Cursor), ClusterError>>,
-    types: Types,
+    reading: Reading,
     agreement: Agreement,
     trouble: Trouble,
     aeron: Aeron,
@@ -84,7 +84,7 @@ impl<S: Service> Consumer<S> {
             trouble: Trouble::new(client.shutdown_hold().map(|_| "consumer")),
             consumer: Some(consumer),
             received: VecDeque::new(),
-            types: Types::of::<S>(),
+            reading: Reading::of::<S>(),
             agreement: Agreement::with_target(Exchange::Events, target),
             aeron: aeron.clone(),
             _own: None,
@@ -96,8 +96,8 @@ impl<S: Service> Consumer<S> {
     /// # Errors
     /// Fails like [`cluster::Consumer::poll`], or if the media driver is gone. After
     /// [`ClusterError::Codec`], the next call returns the event after the one that does not decode, unless the
-    /// cluster has another type of events. [`ClusterError::QueryRejected`] names the cursor at which a version has
-    /// changed that type, if the next event is on the other side of it.
+    /// cluster has another type of events. [`ClusterError::OtherVersion`] names the cursor at which a version has
+    /// changed that type without a conversion, if the next event is on the other side of it.
     ///
     /// A member's own consumer fails only if its Aeron client is closed. It shows all else in its [state](Self::state),
     /// and ends before an event that does not decode.
@@ -193,12 +193,40 @@ impl<S: Service> Consumer<S> {
         }
         if !self.has_stopped()
             && let Err((state, error)) = self.read(now)
+            && !self.changes_version(&error, now)
         {
             // The error comes after the events that have preceded it.
             let noted = self.trouble.note(state, error, now);
             self.received.extend(noted.err().map(Err));
         }
         Ok(())
+    }
+
+    /// Goes on in another version if the cluster has refused the one that was read, and returns whether it does.
+    #[cold]
+    fn changes_version(&mut self, error: &ClusterError, now: Now) -> bool {
+        let cursor = self
+            .consumer
+            .as_ref()
+            .map_or(Cursor::START, cluster::Consumer::cursor);
+        let has_changed = match error {
+            _ if is_outdated(error) => self.reading.go_on(cursor),
+            ClusterError::OtherVersion { .. } => self.reading.go_back(),
+            ClusterError::Codec(_) => !self.agreement.is_reached() && self.reading.go_back(),
+            _ => false,
+        };
+        if has_changed {
+            self.declare(now);
+        }
+        has_changed
+    }
+
+    fn declare(&mut self, now: Now) {
+        if let Some((client, service_id)) = self.consumer.as_mut().map(client_of_consumer) {
+            redeclare_version(client, self.reading.types().1, now);
+            let target = QueryOptions::default().with_service(service_id);
+            self.agreement = Agreement::with_target(Exchange::Events, target);
+        }
     }
 
     /// Returns an error with the state that follows from it.
@@ -211,20 +239,33 @@ impl<S: Service> Consumer<S> {
         if !self.agreement.holds_for(client) || is_pausing {
             client.poll(&self.aeron, now, |_| {}).map_err(classified)?;
         }
-        match self.agreement.poll(client, &self.types, now) {
+        match self.agreement.poll(client, self.reading.types().0, now) {
             Ok(is_agreed) if !is_agreed || is_pausing => return Ok(()),
             Ok(_) => {}
-            Err(error @ ClusterError::Codec(_)) => {
+            Err(error @ (ClusterError::Codec(_) | ClusterError::OtherVersion { .. })) => {
                 return Err((self.agreement.conflict_state(), error));
             }
             Err(error) => return Err(classified(error)),
         }
+        if self
+            .agreement
+            .service_version()
+            .is_some_and(|it| self.reading.is_ahead_of(it))
+            && self.reading.go_back()
+        {
+            self.declare(now);
+            return Ok(());
+        }
         let mut undecoded = None;
-        let polled = consumer.poll(&self.aeron, now, |bytes, cursor| match decode(bytes) {
-            _ if undecoded.is_some() => {}
-            // No poll would tell the application that it has missed this event.
-            Err(error) if self.trouble.is_own() => undecoded = Some(error),
-            event => (self.received).push_back(event.map(|it| (it, cursor)).map_err(Into::into)),
+        let polled = consumer.poll(&self.aeron, now, |bytes, cursor| {
+            match self.reading.decode(bytes) {
+                _ if undecoded.is_some() => {}
+                // No poll would tell the application that it has missed this event.
+                Err(error) if self.trouble.is_own() => undecoded = Some(error),
+                event => {
+                    (self.received).push_back(event.map(|it| (it, cursor)).map_err(Into::into))
+                }
+            }
         });
         if let Some(error) = undecoded {
             return Err((ClientState::Ended, error.into()));
@@ -240,9 +281,7 @@ impl<S: Service> Consumer<S> {
 /// Returns an error of the untyped consumer with the state that follows from it.
 fn classified(error: ClusterError) -> (ClientState, ClusterError) {
     let state = match &error {
-        ClusterError::QueryRejected { detail } if is_for_other_types(detail) => {
-            ClientState::Outdated
-        }
+        _ if is_outdated(&error) => ClientState::Outdated,
         ClusterError::Closed { .. } => ClientState::Ended,
         _ => ClientState::Retrying,
     };

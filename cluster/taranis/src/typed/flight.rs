@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::cluster::ClusterError;
 
-/// Requests of the type `R`, whose responses have the type `T`.
+/// The log position of a request, if that is known, and its outcome.
+pub(super) type Ending<T> = (Option<i64>, Result<T, ClusterError>);
+
+/// Requests of the type `R`, whose responses have the type `T`. A handler gets each with the cluster's number for it.
 pub(super) struct Flight<R, T> {
     pub(super) requests: VecDeque<R>,
     /// The cluster's number for the first, once it has said how many it has.
     pub(super) first: Option<u64>,
     /// The outcomes that have overtaken the first request's, which another service may yet give.
-    early: BTreeMap<u64, Result<T, ClusterError>>,
+    early: BTreeMap<u64, Ending<T>>,
     /// The last request whose response is reported as lost.
     pub(super) lost: u64,
 }
@@ -30,8 +33,8 @@ impl<R, T> Flight<R, T> {
     pub(super) fn on_reply(
         &mut self,
         number: u64,
-        outcome: impl FnOnce() -> Result<T, ClusterError>,
-        handler: &mut impl FnMut(R, Result<T, ClusterError>),
+        outcome: impl FnOnce() -> Ending<T>,
+        handler: &mut impl FnMut(R, u64, Ending<T>),
     ) {
         if self.first == Some(number) && self.early.is_empty() {
             self.end_first(outcome, handler);
@@ -51,14 +54,10 @@ impl<R, T> Flight<R, T> {
 
     /// Ends the first requests while each has its outcome, or has lost it and all services have `passed` it.
     #[cold]
-    pub(super) fn settle(
-        &mut self,
-        passed: u64,
-        handler: &mut impl FnMut(R, Result<T, ClusterError>),
-    ) {
+    pub(super) fn settle(&mut self, passed: u64, handler: &mut impl FnMut(R, u64, Ending<T>)) {
         while let Some(first) = self.first.filter(|_| !self.requests.is_empty()) {
             let lost = (first <= passed && self.is_unsettled())
-                .then_some(Err(ClusterError::AppliedUnanswered));
+                .then_some((None, Err(ClusterError::AppliedUnanswered)));
             let Some(outcome) = self.early.remove(&first).or(lost) else {
                 return;
             };
@@ -70,11 +69,11 @@ impl<R, T> Flight<R, T> {
     pub(super) fn abandon(
         &mut self,
         error: impl Fn() -> ClusterError,
-        handler: &mut impl FnMut(R, Result<T, ClusterError>),
+        handler: &mut impl FnMut(R, u64, Ending<T>),
     ) {
         while let Some(first) = self.first.filter(|_| !self.requests.is_empty()) {
             let outcome = self.early.remove(&first);
-            self.end_first(|| outcome.unwrap_or_else(|| Err(error())), handler);
+            self.end_first(|| outcome.unwrap_or_else(|| (None, Err(error()))), handler);
         }
         self.lost = 0;
     }
@@ -82,12 +81,12 @@ impl<R, T> Flight<R, T> {
     #[inline]
     fn end_first(
         &mut self,
-        outcome: impl FnOnce() -> Result<T, ClusterError>,
-        handler: &mut impl FnMut(R, Result<T, ClusterError>),
+        outcome: impl FnOnce() -> Ending<T>,
+        handler: &mut impl FnMut(R, u64, Ending<T>),
     ) {
         if let Some((request, first)) = self.requests.pop_front().zip(self.first.as_mut()) {
             *first += 1;
-            handler(request, outcome());
+            handler(request, *first - 1, outcome());
         }
     }
 }
@@ -101,14 +100,17 @@ mod tests {
         let mut flight = Flight::new();
         (flight.first, flight.requests) = (Some(1), (1..=5).collect());
         let mut ended = Vec::new();
-        let mut handler = |request, outcome: Result<char, _>| ended.push((request, outcome.ok()));
+        let mut handler = |request, number, (_, outcome): Ending<char>| {
+            assert_eq!(request, number);
+            ended.push((request, outcome.ok()));
+        };
         for (replies, passed) in [
             (&[(2, 'b'), (4, 'd')][..], 0),
             (&[(1, 'a'), (2, 'x')], 2),
             (&[(9, 'x')], 5),
         ] {
             for &(number, reply) in replies {
-                flight.on_reply(number, || Ok(reply), &mut handler);
+                flight.on_reply(number, || (None, Ok(reply)), &mut handler);
             }
             flight.settle(passed, &mut handler);
         }

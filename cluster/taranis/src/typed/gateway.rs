@@ -6,21 +6,25 @@ use taranis_cluster::{
     client::{
         ShutdownHold,
         connection::{ClientDriver, client_of},
-        typed::{cluster_of, declare_version, passed, renew_if_forgotten, take_replies},
+        typed::{
+            Reply, cluster_of, declare_gateway, is_outdated, passed, renew_if_forgotten,
+            take_replies,
+        },
     },
-    service::typed::{Exchange, is_for_other_types},
+    service::typed::Exchange,
 };
 
 use super::{
-    agreement::{Agreement, RETRY_NS},
-    codec::{decode, encode_into},
+    Notification, Outcome, Received,
+    agreement::{Agreement, RETRY_NS, warn},
+    codec::encode_into,
     consumer::wait,
-    flight::Flight,
+    flight::{Ending, Flight},
     id_file::{Acceptance, IdFile, Refusal},
     queries::Queries,
     service::{Service, last_version},
     state::{ClientState, Trouble},
-    types::Types,
+    types::{Root, Types},
 };
 use crate::{
     Now,
@@ -74,6 +78,8 @@ pub struct Gateway<S: Service> {
     state: ClientState,
     /// Whether the application has passed a caller id that it stores itself.
     is_resumed: bool,
+    /// Whether [`Self::poll`] has dropped a notification.
+    has_dropped: bool,
     /// Set for a member's own gateway.
     hold: Option<ShutdownHold>,
     aeron: Aeron,
@@ -113,7 +119,7 @@ impl<S: Service> Gateway<S> {
     /// Creates a gateway with your own Aeron client, such as an agent's, and with the options of `client`. If that
     /// comes from a node or its builder, this is a member's [own gateway](Self::on_node).
     pub fn new(aeron: &Aeron, mut client: ClusterClient, window: usize) -> Self {
-        declare_version(&mut client, last_version::<S>());
+        declare_gateway(&mut client, last_version::<S>());
         let hold = client.shutdown_hold();
         Self {
             client: Some(client.with_window(window)),
@@ -130,6 +136,7 @@ impl<S: Service> Gateway<S> {
             trouble: Trouble::new(hold.as_ref().map(|_| "gateway")),
             state: ClientState::Connecting,
             is_resumed: false,
+            has_dropped: false,
             hold,
             aeron: aeron.clone(),
             _own: None,
@@ -215,11 +222,13 @@ impl<S: Service> Gateway<S> {
     }
 
     /// Does the gateway's work, and passes each request that has ended to `handler`, in order. Returns their number.
+    /// For notifications, and for the numbers and log positions of the requests, call [`Self::receive`] instead.
     ///
     /// | The outcome | The request was |
     /// |---|---|
     /// | A response | applied |
-    /// | An error with a [`rejection`](ClusterError::rejection) | rejected by the service |
+    /// | [`ClusterError::Rejected`] | rejected by the service |
+    /// | [`ClusterError::OtherVersion`], [`ClusterError::Undecodable`] | refused before the service saw it |
     /// | [`ClusterError::AppliedUnanswered`] | applied or rejected, but the leader has not kept the outcome |
     /// | [`ClusterError::NotTaken`] | never sent. If it is too long, its number goes to the next one |
     /// | [`ClusterError::Expired`], or the error that has ended a member's own gateway | applied at most once |
@@ -227,13 +236,39 @@ impl<S: Service> Gateway<S> {
     ///
     /// # Errors
     /// Fails like [`ClusterClient::poll`] with a [window](ClusterClient::with_window), with
-    /// [`ClusterError::Codec`] if the cluster's types differ, and if the Aeron client is closed. After
+    /// [`ClusterError::OtherVersion`] or [`ClusterError::Codec`] if the cluster's types differ, and if the Aeron client is closed. After
     /// [`ClusterError::ExactlyOnceUnavailable`], a later poll may succeed. A member's [own gateway](Self::on_node) fails
     /// only if its Aeron client is closed.
     pub fn poll(
         &mut self,
         now: Now,
         mut handler: impl FnMut(S::Request, Result<S::Response, ClusterError>),
+    ) -> Result<usize, ClusterError> {
+        let (mut count, mut has_dropped) = (0, false);
+        let received = self.receive(now, |received| match received {
+            Received::Outcome(it) => {
+                count += 1;
+                handler(it.request, it.result);
+            }
+            Received::Notification(it) => has_dropped |= !matches!(it, Notification::Missed),
+        });
+        if has_dropped && !std::mem::replace(&mut self.has_dropped, true) {
+            warn(
+                "this gateway drops the service's notifications; to get them, call `receive` in place of `poll`",
+            );
+        }
+        received.map(|_| count)
+    }
+
+    /// Like [`Self::poll`], and also passes on the service's notifications, in the order in which it has sent both.
+    /// Returns how many it has passed on in all.
+    ///
+    /// # Errors
+    /// Fails like [`Self::poll`].
+    pub fn receive(
+        &mut self,
+        now: Now,
+        mut handler: impl FnMut(Received<S>),
     ) -> Result<usize, ClusterError> {
         let Some(client) = self.client.as_mut().filter(|_| !self.aeron.is_closed()) else {
             return Err(ClientError::Closed.into());
@@ -253,21 +288,30 @@ impl<S: Service> Gateway<S> {
             _ => {}
         });
         let polled = polled.map(drop);
-        take_replies(client, |number, reply| {
+        let mut notified = 0;
+        take_replies(client, |reply| {
+            let Reply::Outcome {
+                number,
+                log_position,
+                result,
+            } = reply
+            else {
+                if let Some(notification) = self.agreement.notification(&reply, &self.types) {
+                    notified += 1;
+                    handler(Received::Notification(notification));
+                }
+                return;
+            };
             // All further requests would be refused too, so the comparison must end them.
-            if reply.is_err_and(is_for_other_types) {
+            if result.as_ref().is_err_and(is_outdated) {
                 self.agreement.reopen();
             }
-            let outcome = || match reply {
-                Ok(bytes) => decode(bytes).map_err(Into::into),
-                Err(detail) => Err(ClusterError::Unanswerable {
-                    detail: detail.to_owned(),
-                }),
-            };
-            flight.on_reply(number, outcome, &mut handler);
+            let decode = |bytes| Ok(self.types.decode_output(Root::Response, bytes)?);
+            let outcome = || (log_position, result.and_then(decode));
+            flight.on_reply(number, outcome, &mut ending(self.earlier, &mut handler));
         });
         if flight.is_unsettled() {
-            flight.settle(passed(client), &mut handler);
+            flight.settle(passed(client), &mut ending(self.earlier, &mut handler));
         }
         self.queries.advance(client, &self.types, now);
         let has_session = client.session().is_some();
@@ -289,11 +333,11 @@ impl<S: Service> Gateway<S> {
         if self.flight.first.is_some()
             && let Some(Err((request, error))) = self.unsent.take().map(|it| self.offer(it, now))
         {
-            handler(request, Err(error));
+            self.end_unsent(request, error, &mut handler);
         }
         let in_flight = self.in_flight();
         self.hold.iter_mut().for_each(|it| it.set(in_flight > 0));
-        Ok(before - in_flight)
+        Ok(before - in_flight + notified)
     }
 
     /// Returns whether [`Self::send_query`] takes a query. Queries have a window of their own, as long as that of
@@ -464,12 +508,14 @@ impl<S: Service> Gateway<S> {
         &mut self,
         error: ClusterError,
         now: Now,
-        handler: &mut impl FnMut(S::Request, Result<S::Response, ClusterError>),
+        handler: &mut impl FnMut(Received<S>),
     ) -> Result<(), ClusterError> {
         let (refusal, is_own) = (Refusal::of(&error), self.trouble.is_own());
         let is_expired = matches!(error, ClusterError::Expired);
         let state = match error {
-            ClusterError::Codec(_) => self.agreement.conflict_state(),
+            ClusterError::Codec(_) | ClusterError::OtherVersion { .. } => {
+                self.agreement.conflict_state()
+            }
             ClusterError::Closed { .. } => ClientState::Ended,
             _ if is_expired || refusal.is_some() => ClientState::Ended,
             _ => ClientState::Retrying,
@@ -479,20 +525,22 @@ impl<S: Service> Gateway<S> {
         } else if is_own && state == ClientState::Ended {
             let committed = self.client.as_ref().and_then(ClusterClient::committed);
             self.flight.lost = committed.unwrap_or(0);
-            self.flight.settle(self.flight.lost, handler);
+            self.flight
+                .settle(self.flight.lost, &mut ending(self.earlier, handler));
             let is_count_known = self.flight.requests.is_empty();
             let copy = || match (refusal, &error) {
                 (Some(refusal), _) => refusal.into(),
                 (None, ClusterError::Closed { why }) => ClusterError::Closed { why },
                 (None, _) => ClusterError::Expired,
             };
-            self.flight.abandon(copy, handler);
+            self.flight
+                .abandon(copy, &mut ending(self.earlier, handler));
             let may_renew = !self.is_resumed && (is_count_known || self.id_file.is_none());
             if is_expired && may_renew && self.renew() {
                 return self.trouble.note(ClientState::Retrying, error, now);
             }
             if let Some(request) = self.unsent.take() {
-                handler(request, Err(ClusterError::NotTaken(Refused::Closed)));
+                self.end_unsent(request, ClusterError::NotTaken(Refused::Closed), handler);
             }
             self.state = state;
         }
@@ -500,6 +548,18 @@ impl<S: Service> Gateway<S> {
         let file = self.id_file.take().and_then(|it| it.after(&error));
         self.id_file = file.filter(|_| self.state != ClientState::Ended);
         self.trouble.note(state, error, now)
+    }
+
+    /// Ends the request after all those in flight, which was never sent.
+    #[cold]
+    fn end_unsent(
+        &self,
+        request: S::Request,
+        error: ClusterError,
+        handler: &mut impl FnMut(Received<S>),
+    ) {
+        let number = self.flight.first.unwrap_or(1) + self.flight.requests.len() as u64;
+        ending(self.earlier, handler)(request, number, (None, Err(error)));
     }
 
     /// Goes on under a new caller id, and returns whether that is possible.
@@ -529,6 +589,22 @@ impl<S: Service> Gateway<S> {
             Err(_) => self.unsent = Some(request),
         }
         Ok(())
+    }
+}
+
+/// Returns the handler for a flight whose numbers follow `earlier` requests.
+#[inline]
+fn ending<S: Service>(
+    earlier: u64,
+    handler: &mut impl FnMut(Received<S>),
+) -> impl FnMut(S::Request, u64, Ending<S::Response>) {
+    move |request, number, (log_position, result)| {
+        handler(Received::Outcome(Outcome {
+            request,
+            number: earlier + number,
+            log_position,
+            result,
+        }));
     }
 }
 

@@ -9,16 +9,18 @@
 //! The state and the messages are [`Data`], which you derive. Their format is that of
 //! [postcard](https://docs.rs/postcard), which has no field names. The cluster therefore records the shapes of the
 //! types, and refuses a build or a client that would misread them. You may rename anything, and change any type in
-//! a new [version](Typed::then).
+//! a new [version](Service::upgrade).
 //!
 //! | File | Contents |
 //! |---|---|
-//! | `service` | The trait that an application implements |
-//! | `adapter` | [`Typed`], and its chain of versions |
+//! | `service`, `context` | The trait that an application implements, and what its functions can do |
+//! | `adapter`, `current` | [`Typed`] with its chain of versions, and one version |
+//! | `upgrade`, `steps`, `reading` | The conversions between versions, and a consumer's way through them |
 //! | `data/`, `codec` | Encoding, decoding and hashing, with the same result on all members |
 //! | `types`, `shape/` | The shapes of the types, and their comparison |
 //! | `snapshot`, `digest`, `stack` | Saving and hashing the state, also a deep one |
 //! | `client`, `gateway`, `queries`, `consumer`, `agreement` | The clients, and their check of the cluster's types |
+//! | `received` | Outcomes and notifications |
 //! | `state` | What a member's own client has in place of errors |
 //! | `testing` | The test kit and the replay with the same types |
 //!
@@ -29,19 +31,25 @@ mod agreement;
 mod client;
 mod codec;
 mod consumer;
+mod context;
+mod current;
 mod data;
 mod digest;
 mod flight;
 mod gateway;
 mod id_file;
 mod queries;
+mod reading;
+mod received;
 mod service;
 mod shape;
 mod snapshot;
 mod stack;
 mod state;
+mod steps;
 mod testing;
 mod types;
+mod upgrade;
 
 pub use taranis_derive::Data;
 
@@ -50,18 +58,24 @@ pub use self::{
     client::Client,
     codec::{CodecError, decode, encode},
     consumer::Consumer,
-    data::Data,
+    context::Context,
+    data::{Data, Lookup},
     gateway::Gateway,
-    service::{Context, Service},
+    received::{Notification, Outcome, Received},
+    service::Service,
     state::ClientState,
     testing::{Step, TestClient, service_test},
+    upgrade::{Conversions, Upgrade},
 };
 
 /// What the code of `#[derive(Data)]` calls. It may change in any release, so derive [`Data`](trait@Data) and do
 /// not implement it by hand.
 pub mod derived {
     pub use super::{
-        data::{Depth, Form, Invalid, Reader, Rebuilt, Writer, from_stored, to_stored},
+        data::{
+            AnyOrder, Depth, FixedOrder, Form, Invalid, Order, Reader, Rebuilt, Writer,
+            from_stored, write_stored,
+        },
         shape::ShapeBuilder,
     };
 }

@@ -9,9 +9,9 @@ use taranis_cluster::client::typed::{request_timeout, session_count};
 
 use super::{
     agreement::{Agreement, QueryAgreements},
-    codec::{decode, encode_into},
+    codec::encode_into,
     service::Service,
-    types::Types,
+    types::{Root, Types},
 };
 use crate::{
     Now,
@@ -173,7 +173,12 @@ impl<S: Service> Queries<S> {
     ) {
         for (agreement, place) in self.places.iter_mut() {
             if let Some(open) = place.take_sent(number) {
-                let decoded = answer.and_then(|it| Ok((decode(it.bytes)?, it.log_position)));
+                let decoded = answer.and_then(|it| {
+                    Ok((
+                        types.decode_output(Root::Answer, it.bytes)?,
+                        it.log_position,
+                    ))
+                });
                 return self.outcomes.end(open, decoded);
             }
             if place.question.take_if(|it| *it == number).is_some() {

@@ -25,6 +25,15 @@ pub(super) fn on_large_stack<T>(run: impl FnOnce() -> T) -> io::Result<T> {
     Ok(result)
 }
 
+/// Decodes a message on that stack, and passes the limit for a deep one.
+///
+/// # Panics
+/// Panics if there is no memory for the stack. A member must not reject what the others accept.
+#[inline(never)]
+pub(super) fn decoding<T>(run: impl FnOnce(StackLimit) -> T) -> T {
+    on_large_stack(|| run(StackLimit::after(FOR_CHECK))).expect("there is memory for a large stack")
+}
+
 /// The lowest address that a recursion may reach.
 #[derive(Clone, Copy)]
 pub(super) struct StackLimit(usize);

@@ -10,7 +10,7 @@ use taranis_cluster::{
 use super::{
     CodecError, Data, Typed,
     agreement::{ServiceTypes, log, unanswered},
-    data::hash,
+    data::{hash, hash_checked},
     decode, encode,
     service::{Service, last_version},
     types::{Root, Types},
@@ -102,7 +102,9 @@ impl<S: Service> TestClient<S> {
 fn checked<S: Service, T: Data>(root: Root, message: &T) -> Vec<u8> {
     let bytes = or_panic(encode(message));
     let copy: T = or_panic(decode(&bytes));
-    if hash(message, usize::MAX, &|| true) != hash(&copy, usize::MAX, &|| true) {
+    let hashed =
+        hash_checked(message, &|| true).unwrap_or_else(|stop| panic!("in a {root}, {stop}"));
+    if Ok(hashed) != hash(&copy, usize::MAX, &|| true) {
         let text_of = |it| Types::of::<S>().describe(root, &or_panic(encode(it)));
         let [text, other] = [message, &copy].map(|it| text_of(it).unwrap_or_default());
         panic!("the {root} `{text}` would be read as `{other}`");
@@ -111,8 +113,11 @@ fn checked<S: Service, T: Data>(root: Root, message: &T) -> Vec<u8> {
 }
 
 fn received<S: Service, T: Data>(root: Root, bytes: &[u8]) -> T {
-    let message = or_panic(decode(bytes));
-    checked::<S, _>(root, &message);
+    let message = or_panic(Types::of::<S>().decode_output(root, bytes));
+    // Only a request has a limit of levels.
+    if decode::<T>(bytes).is_ok() {
+        checked::<S, _>(root, &message);
+    }
     message
 }
 

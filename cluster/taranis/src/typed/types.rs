@@ -1,13 +1,15 @@
-//! The shapes of a service's six types, and their comparison with those of stored data, a client or a service.
+//! The shapes of a service's six types, what their decoding may cost, and their comparison with those of stored data, a client or a service.
 
 use std::fmt;
 
-use taranis_cluster::service::typed::{Exchange, Verdict};
+use taranis_cluster::service::typed::{Coding, Exchange, Verdict};
 
 use super::{
-    data::Data as _,
+    codec::{CodecError, decode_all},
+    data::{Data, Reader},
     service::Service,
-    shape::{Comparison, ShapeBuilder, Shapes, Tolerance},
+    shape::{Budget, Comparison, Shape, ShapeBuilder, Shapes, Tolerance},
+    stack::{self, StackLimit},
 };
 
 /// One of a service's types. The order is that of the recorded shapes.
@@ -30,6 +32,15 @@ const ROOTS: [Root; 6] = [
     Root::Event,
 ];
 
+/// Above this weight, a message is decoded on the large stack.
+const LIGHT_MAX: usize = 2 << 10;
+
+/// The coding of what is not in the log.
+pub(super) const CURRENT: Coding = Coding {
+    is_exact: true,
+    has_budgets: true,
+};
+
 const STORED: [&str; 2] = ["the data", "this build"];
 const CONNECTED: [&str; 2] = ["the client", "the service"];
 
@@ -38,31 +49,85 @@ pub(super) struct Types {
     pub(super) version: u16,
     /// Whether the state's type bounds its depth.
     pub(super) is_state_shallow: bool,
+    /// Whether each root is decoded on the large stack.
+    is_heavy: [bool; 6],
+    /// The budgets of requests and of queries.
+    budgets: [Budget; 2],
+    pub(super) roots: [Shape; 6],
     shapes: Shapes,
     encoded: Vec<u8>,
 }
 
 impl Types {
     pub(super) fn of<S: Service>() -> Self {
-        let shapes = ShapeBuilder::build(&[
+        let roots = [
             S::shape,
             S::Request::shape,
             S::Response::shape,
             S::Query::shape,
             S::Answer::shape,
             S::Event::shape,
-        ]);
+        ];
+        let shapes = ShapeBuilder::build(&roots);
+        let is_heavy =
+            |root: usize| !shapes.is_shallow(root) || shapes.budget(root).heaviest > LIGHT_MAX;
         Self {
             version: S::VERSION,
             is_state_shallow: shapes.is_shallow(Root::State as usize),
+            is_heavy: ROOTS.map(|it| it != Root::State && is_heavy(it as usize)),
+            budgets: [Root::Request, Root::Query].map(|it| shapes.budget(it as usize)),
+            roots,
             encoded: shapes.to_bytes(),
             shapes,
         }
     }
 
+    /// Returns the budget of requests that follows from the `recorded` shapes.
+    pub(super) fn recorded_budget(recorded: &[u8]) -> Option<Budget> {
+        Some(Shapes::from_bytes(recorded)?.budget(Root::Request as usize))
+    }
+
+    /// Decodes a request or a query within the budget of these types, or else within the `recorded` one.
+    #[inline]
+    pub(super) fn decode_input<T: Data>(
+        &self,
+        root: Root,
+        bytes: &[u8],
+        coding: Coding,
+        recorded: Option<&Budget>,
+    ) -> Result<T, CodecError> {
+        let budget = recorded.unwrap_or(&self.budgets[usize::from(root == Root::Query)]);
+        if coding.has_budgets {
+            budget
+                .check(bytes)
+                .map_err(|why| CodecError::of(bytes.len(), root.noun(), why))?;
+        }
+        let mut reader = Reader::of_message(bytes);
+        (reader.is_former, reader.is_before_mark) = (!coding.is_exact, !coding.has_budgets);
+        match self.is_heavy[root as usize] {
+            true => stack::decoding(|_| decode_all(reader, root.noun())),
+            false => decode_all(reader, root.noun()),
+        }
+    }
+
+    /// Decodes a response, an answer or an event, however deep it is.
+    #[inline]
+    pub(super) fn decode_output<T: Data>(&self, root: Root, bytes: &[u8]) -> Result<T, CodecError> {
+        let decode = |stack| decode_all(Reader::of_service(bytes, stack), root.noun());
+        match self.is_heavy[root as usize] {
+            true => stack::decoding(decode),
+            false => decode(StackLimit::NONE),
+        }
+    }
+
+    /// Returns whether two encoded states differ. See [`Shapes::differ`].
+    pub(super) fn differ(&self, states: [&[u8]; 2], has_texts: bool) -> bool {
+        self.shapes.differ(Root::State as usize, states, has_texts)
+    }
+
     /// Returns the text of a message whose bytes decode.
     pub(super) fn describe(&self, root: Root, bytes: &[u8]) -> Option<String> {
-        self.shapes.describe(root as usize, bytes)
+        stack::decoding(|_| self.shapes.describe(root as usize, bytes))
     }
 
     /// Returns the path at which two encoded states differ.
@@ -134,11 +199,25 @@ impl Types {
     }
 }
 
-const fn roots_of(exchange: Exchange) -> &'static [Root] {
+pub(super) const fn roots_of(exchange: Exchange) -> &'static [Root] {
     match exchange {
         Exchange::Requests => &[Root::Request, Root::Response],
         Exchange::Queries => &[Root::Query, Root::Answer],
         Exchange::Events => &[Root::Event],
+    }
+}
+
+impl Root {
+    /// Returns what an error calls a value. A type may have another name in the next build.
+    const fn noun(self) -> &'static str {
+        match self {
+            Self::State => "a state of this service",
+            Self::Request => "a request of this service",
+            Self::Response => "a response of this service",
+            Self::Query => "a query of this service",
+            Self::Answer => "an answer of this service",
+            Self::Event => "an event of this service",
+        }
     }
 }
 

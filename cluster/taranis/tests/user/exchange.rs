@@ -1,4 +1,4 @@
-//! Runs the example `exchange` on real processes, through kills, partitions and replacements.
+//! Runs the example `exchange` on real processes, through kills, partitions, replacements and an activation.
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -15,7 +15,9 @@ mod hosts;
 use std::{env, fs, path::PathBuf, process::ExitCode};
 
 use taranis::node::{NodeBuilder, NodeSettings};
-use taranis_cluster::{module::monitoring::statistics::IMPAIRED, program::local_node::LocalNode};
+use taranis_cluster::{
+    admin::local::Member, module::monitoring::statistics::IMPAIRED, program::local_node::LocalNode,
+};
 use taranis_runtime::testing::{FreshDir, TIMEOUT, until};
 use taranis_transport::counters::type_id;
 
@@ -230,7 +232,16 @@ fn every_order_is_applied_once_and_the_drop_copy_has_every_fill_once() {
         );
     }
     let faults = env::var("TARANIS_EXCHANGE_FAULTS").map_or(5, |it| it.parse().unwrap());
-    (0..faults).for_each(|round| exchange.inject(round));
+    for round in 0..faults {
+        if round == faults / 2 {
+            // The gateway and the drop copy keep the types of version 1.
+            let leader = exchange.settle();
+            let member = Member::find(&exchange.driver_dir(leader), None).unwrap();
+            member.activate(2, TIMEOUT).unwrap();
+            exchange.trade();
+        }
+        exchange.inject(round);
+    }
 
     exchange.processes[GATEWAY].kill().unwrap();
     exchange.start(GATEWAY, "gateway caller.txt 0");
@@ -260,4 +271,13 @@ fn every_order_is_applied_once_and_the_drop_copy_has_every_fill_once() {
     let fills = expected.len() as i64 - committed;
     assert!(fills > committed / 2);
     println!("{committed} orders and {fills} fills through {faults} faults");
+
+    // The maker's order is the best, but only the gateway's later orders can fill all of it.
+    exchange.processes[DROP_COPY].kill().unwrap();
+    exchange.start(DROP_COPY, "maker 7 1000 1000000");
+    exchange.start_again(GATEWAY);
+    let path = exchange.disk.join(format!("{DROP_COPY}.out"));
+    exchange.until("the maker is told of a fill", |_| {
+        fs::read_to_string(&path).unwrap().contains(" at 1000\n")
+    });
 }

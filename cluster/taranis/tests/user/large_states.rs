@@ -13,6 +13,8 @@ use taranis::{
     cluster::{ClientSession, Cluster, ClusteredService, Rejection, ServiceError, Snapshot},
     typed::{Context, Data, Service, Typed, encode},
 };
+
+use crate::tables::PersistentMap;
 use taranis_cluster::{
     admin::local::{AdminCommand, Member},
     service::typed::types_of,
@@ -29,7 +31,7 @@ const KEYS: u32 = 1 << 20;
 /// Each key that a request names gets a value of 1 KiB.
 #[derive(Clone, Default, Data)]
 struct Store {
-    values: imbl::HashMap<u32, String>,
+    values: PersistentMap<u32, String>,
     #[data(skip)]
     _cloned_on: ClonedOn,
 }

@@ -19,6 +19,7 @@ mod reservations;
 mod services;
 mod settings_page;
 mod snippets;
+mod tables;
 mod testing;
 mod tutorial;
 mod typed;

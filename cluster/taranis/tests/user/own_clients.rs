@@ -9,13 +9,68 @@ use taranis::{
     typed::{ClientState, Consumer, Context, Data, Gateway, Service, Typed},
 };
 use taranis_cluster::admin::local::{AdminCommand, Member};
-use taranis_runtime::testing::TIMEOUT;
+use taranis_runtime::testing::{TIMEOUT, until};
 
-use crate::{
-    invoked::settings,
-    programs::Fixture,
-    snippets::{Sum, WeightedSum, add_in_either_version},
-};
+use crate::{invoked::settings, programs::Fixture};
+
+/// The request at which [`Sum`] panics.
+const FATAL: u64 = 0xDEAD;
+
+#[derive(Clone, Default, Data)]
+struct Sum(u64);
+
+impl Service for Sum {
+    type Request = u64;
+    type Response = u64;
+    type Query = ();
+    type Answer = ();
+    type Event = u64;
+
+    fn apply(&mut self, context: &mut Context<'_, '_, Self>, it: u64) -> Result<u64, Rejection> {
+        assert_ne!(it, FATAL, "expected");
+        self.0 = self.0.wrapping_add(it);
+        context.publish(&self.0)?;
+        Ok(self.0)
+    }
+}
+
+/// The version of [`Sum`] whose requests and events also have a weight.
+#[derive(Clone, Default, Data)]
+struct WeightedSum(u64);
+
+impl Service for WeightedSum {
+    const VERSION: u16 = 2;
+    type Request = (u64, u8);
+    type Response = u64;
+    type Query = ();
+    type Answer = ();
+    type Event = (u64, u8);
+
+    fn apply(
+        &mut self,
+        context: &mut Context<'_, '_, Self>,
+        (amount, weight): (u64, u8),
+    ) -> Result<u64, Rejection> {
+        self.0 += amount * u64::from(weight);
+        context.publish(&(self.0, weight))?;
+        Ok(self.0)
+    }
+}
+
+fn add_in_either_version(
+    old: &mut Gateway<Sum>,
+    new: &mut Gateway<WeightedSum>,
+    now: Now,
+) -> Result<(), ClusterError> {
+    old.poll(now, |amount, sum| println!("added {amount}: {sum:?}"))?;
+    new.poll(now, |(amount, _), sum| println!("added {amount}: {sum:?}"))?;
+    if new.next_number().is_some() {
+        new.send((1, 2), now)?;
+    } else if new.state() == ClientState::AwaitingActivation && old.next_number().is_some() {
+        old.send(1, now)?;
+    }
+    Ok(())
+}
 
 /// A cluster of one member, which supports both versions.
 struct OwnNode {
@@ -118,7 +173,7 @@ impl OwnNode {
 type Outcome = Result<u64, ClusterError>;
 
 #[test]
-fn the_manuals_loop_and_its_consumers_pass_an_activation() {
+fn a_loop_without_conversions_passes_an_activation_with_a_client_for_each_version() {
     let mut own = OwnNode::start("own-activation", &[]);
     let mut old = own.gateway();
     let mut new = Gateway::<WeightedSum>::on_node(&own.node, 64).unwrap();
@@ -168,6 +223,22 @@ fn the_manuals_loop_and_its_consumers_pass_an_activation() {
 }
 
 #[test]
+fn a_panic_of_the_service_ends_the_loop_with_its_log_position() {
+    let mut own = OwnNode::start("own-panic", &[]);
+    let mut gateway = own.gateway();
+    own.request(&mut gateway).1.unwrap();
+    gateway.send(FATAL, Now::read()).unwrap();
+    until("the node ends", || {
+        (own.node.cycle().unwrap() == CycleStatus::Ended).then_some(())
+    });
+    let text = own.node.wait().unwrap_err().to_string();
+    assert!(
+        text.contains("expected") && text.contains("at log position"),
+        "{text}"
+    );
+}
+
+#[test]
 fn an_outdated_gateway_ends_its_requests_on_the_old_session_and_on_a_new_one() {
     let mut own = OwnNode::start("own-outdated", &[("cluster.session_timeout", "1500ms")]);
     let [mut absent, mut present] = [own.gateway(), own.gateway()];
@@ -181,9 +252,12 @@ fn an_outdated_gateway_ends_its_requests_on_the_old_session_and_on_a_new_one() {
         let outcomes = own.await_state(gateway, ClientState::Outdated);
         let reasons = outcomes
             .iter()
-            .filter_map(|it| it.as_ref().err()?.rejection());
-        assert_eq!(reasons.filter(|it| it.contains("version 2")).count(), 3);
-        assert!(matches!(gateway.error(), Some(ClusterError::Codec(_))));
+            .filter(|it| matches!(it, Err(ClusterError::OtherVersion { detail }) if detail.contains("version 2")));
+        assert_eq!(reasons.count(), 3);
+        assert!(matches!(
+            gateway.error(),
+            Some(ClusterError::OtherVersion { .. })
+        ));
         assert_eq!(gateway.next_number(), None);
     }
     assert_eq!(own.node.state::<WeightedSum>().unwrap().0, 2);

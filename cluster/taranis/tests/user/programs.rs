@@ -33,7 +33,7 @@ macro_rules! programs {
 
 // Each example with its greatest length in lines. The crate's first page shows the short ones.
 programs!(
-    publish_subscribe: 40, record_replay: 40, service: 40, client: 40, pinned_loop: 55,
+    publish_subscribe: 40, record_replay: 40, service: 40, client: 40, pinned_loop: 80,
     own_loop: 70, scheduler: 70, replay_merge: 70
 );
 

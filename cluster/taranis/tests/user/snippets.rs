@@ -5,19 +5,19 @@ use std::{collections::BTreeMap, error::Error, ops::RangeInclusive, path::Path, 
 
 use rustix::event::{PollFd, PollFlags, poll};
 use taranis::{
-    CycleStatus, Now,
+    Now,
     archive::{Archive, RecordingReader},
     client::{Aeron, SharedClient},
     cluster::{
         BlockingClient, CallerId, ClientEvent, ClientSession, Cluster, ClusterClient,
         ClusterContext, ClusterError, ClusteredService, Level, Query, QueryError, QueryOptions,
-        Rejection, ServiceError,
+        ServiceError,
     },
     config::system_environment,
-    node::{Invoked, NodeError, NodeSettings, Supervisor, run_member},
+    node::{NodeError, NodeSettings, Supervisor, run_member},
     replay::{RecordedLog, Replay},
     testing::{Failure, ServiceTest, TestCluster},
-    typed::{Client, ClientState, Context, Data, Gateway, Service},
+    typed::{Client, Gateway, Notification, Received, Service},
 };
 
 #[derive(Default)]
@@ -227,61 +227,6 @@ fn test_an_upgrade(old: fn() -> Total, new: fn() -> Total) -> Result<(), Failure
     })
 }
 
-#[derive(Clone, Default, Data)]
-pub struct Sum(pub u64);
-
-impl Service for Sum {
-    type Request = u64;
-    type Response = u64;
-    type Query = ();
-    type Answer = ();
-    type Event = u64;
-
-    fn apply(&mut self, context: &mut Context<'_, '_, Self>, it: u64) -> Result<u64, Rejection> {
-        self.0 = self.0.wrapping_add(it);
-        context.publish(&self.0)?;
-        Ok(self.0)
-    }
-}
-
-/// The version of [`Sum`] whose requests and events also have a weight.
-#[derive(Clone, Default, Data)]
-pub struct WeightedSum(pub u64);
-
-impl Service for WeightedSum {
-    const VERSION: u16 = 2;
-    type Request = (u64, u8);
-    type Response = u64;
-    type Query = ();
-    type Answer = ();
-    type Event = (u64, u8);
-
-    fn apply(
-        &mut self,
-        context: &mut Context<'_, '_, Self>,
-        (amount, weight): (u64, u8),
-    ) -> Result<u64, Rejection> {
-        self.0 += amount * u64::from(weight);
-        context.publish(&(self.0, weight))?;
-        Ok(self.0)
-    }
-}
-
-pub fn add_in_either_version(
-    old: &mut Gateway<Sum>,
-    new: &mut Gateway<WeightedSum>,
-    now: Now,
-) -> Result<(), ClusterError> {
-    old.poll(now, |amount, sum| println!("added {amount}: {sum:?}"))?;
-    new.poll(now, |(amount, _), sum| println!("added {amount}: {sum:?}"))?;
-    if new.next_number().is_some() {
-        new.send((1, 2), now)?;
-    } else if new.state() == ClientState::AwaitingActivation && old.next_number().is_some() {
-        old.send(1, now)?;
-    }
-    Ok(())
-}
-
 fn query_many(
     gateway: &mut Gateway<impl Service<Query = String, Answer = Option<String>>>,
     mut keys: Vec<String>,
@@ -300,11 +245,16 @@ fn query_many(
     Ok(())
 }
 
-fn pass_an_activation(mut node: Invoked) -> Result<(), Box<dyn Error>> {
-    let mut old = Gateway::<Sum>::on_node(&node, 64)?;
-    let mut new = Gateway::<WeightedSum>::on_node(&node, 64)?;
-    while node.cycle()? != CycleStatus::Ended && !node.is_stopping() {
-        add_in_either_version(&mut old, &mut new, Now::read())?;
-    }
-    Ok(())
+fn receive_all(
+    gateway: &mut Gateway<impl Service<Event = u64>>,
+    now: Now,
+) -> Result<bool, ClusterError> {
+    let mut must_query = false;
+    gateway.receive(now, |received| match received {
+        Received::Outcome(it) => println!("request {} is at {:?}", it.number, it.log_position),
+        Received::Notification(Notification::Event { event, .. }) => println!("{event:?}"),
+        Received::Notification(Notification::Missed) => must_query = true,
+        _ => {}
+    })?;
+    Ok(must_query)
 }

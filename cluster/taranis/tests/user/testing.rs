@@ -269,7 +269,10 @@ fn a_script_covers_rejections_timers_partitions_and_an_installed_snapshot() {
     let outcome = test.run(|cluster| {
         let client = cluster.connect()?;
         let rejected = cluster.request(client, [0xFF]).unwrap_err();
-        assert!(rejected.to_string().contains("rejected it"), "{rejected}");
+        assert!(
+            rejected.to_string().contains("rejected the request"),
+            "{rejected}"
+        );
 
         let leader = cluster.leader()?;
         cluster.partition(leader)?;

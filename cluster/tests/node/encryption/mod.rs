@@ -7,6 +7,10 @@ mod turning_on;
 
 use std::{fs, path::PathBuf, process::Command};
 
+use taranis_cluster::{
+    client::{BlockingClient, ClusterClient},
+    replay::{EventKind, RecordedLog},
+};
 use taranis_runtime::{
     io::OsSecrets,
     signals::end_with_this_thread,
@@ -15,7 +19,7 @@ use taranis_runtime::{
 use taranis_transport::{counters::type_id, driver::encryption::PrivateKey};
 
 use crate::{
-    bidder::ClientDriver,
+    bidder::{ClientDriver, context},
     harness::{LONG_TIMEOUTS, Nodes, TIMEOUT, until},
     transfers::transfer,
     with_a_java_client::{BIDS, await_line, row},
@@ -146,6 +150,30 @@ fn a_java_client_on_an_encrypted_driver_follows_a_transfer_and_a_killed_leader()
         assert_eq!(auction.count, BIDS as i64);
         assert!(nodes.counter(id, type_id::BYTES_DECRYPTED) > Some(0));
     }
+}
+
+#[test]
+fn each_key_is_a_principal_in_the_log() {
+    let keys = Keys::new("node-principals");
+    let nodes = keys.start_cluster("node-principals");
+    for name in ["client", "operator"] {
+        let flags = keys.flags(name, "require");
+        let driver = ClientDriver::run_with("node-principals", nodes.client_command(), &flags);
+        let client = ClusterClient::new(context(&nodes.ingress_endpoints)).unwrap();
+        BlockingClient::with_client(driver.client(), client).unwrap();
+    }
+    nodes.until("a follower has both sessions", || {
+        let id = (nodes.await_leader() + 1) % 3;
+        let log = RecordedLog::open(nodes.cluster_dir(id), nodes.archive_dir(id)).unwrap();
+        let mut events = log.events().unwrap();
+        let all = std::iter::from_fn(|| events.read().unwrap().cloned());
+        let principals = all
+            .filter(|it| it.kind == EventKind::Open)
+            .map(|it| it.payload);
+        principals
+            .eq([&b"key:client"[..], b"key:operator"])
+            .then_some(())
+    });
 }
 
 #[test]

@@ -7,7 +7,10 @@
 use std::{collections::VecDeque, iter};
 
 use super::directory::{Directory, Entry};
-use crate::consensus::codecs::callers::{AnswerKind, CallerBound, CallerId, OutcomesRecord};
+use crate::consensus::{
+    codecs::callers::{AnswerKind, CallerBound, CallerId, OutcomesRecord},
+    types::stamp_of,
+};
 
 /// A chunk takes no further request once it has this length.
 const CHUNK: usize = 8 << 10;
@@ -53,8 +56,11 @@ pub(crate) enum Outcome<'a> {
         timestamp: i64,
         bytes: &'a [u8],
     },
-    /// The reason, unless that is no longer kept.
-    Rejection(Option<&'a [u8]>),
+    /// It has no reason, and the timestamp 0, once those are no longer kept.
+    Rejection {
+        timestamp: i64,
+        reason: Option<&'a [u8]>,
+    },
     /// A response is not kept, or it is no longer known whether there was one.
     NotKept,
     /// This service has given neither a response nor a rejection during the request.
@@ -70,6 +76,8 @@ pub(crate) struct KeptOutcomes {
     length: usize,
     /// The session and the log position of the latest request of such a caller.
     current: Option<(i64, i64)>,
+    /// What the outcomes of that request have as their timestamp.
+    timestamp: i64,
     spares: Vec<Vec<u8>>,
 }
 
@@ -122,7 +130,10 @@ impl Chunk {
                             behind.split_at_checked(u32::from_le_bytes(*length) as usize)?;
                         match *kind {
                             RESPONSE => Outcome::Response { timestamp, bytes },
-                            _ => Outcome::Rejection(Some(bytes)),
+                            _ => Outcome::Rejection {
+                                timestamp,
+                                reason: Some(bytes),
+                            },
                         }
                     }
                     _ => Outcome::NotKept,
@@ -167,7 +178,7 @@ impl Kept {
         for (number, outcome) in chunk.outcomes() {
             let index = before + (number - chunk.first) as usize;
             self.flags.resize(index + 1, false);
-            self.flags[index] |= matches!(outcome, Outcome::Rejection(_));
+            self.flags[index] |= matches!(outcome, Outcome::Rejection { .. });
         }
         self.length += self.flags.len() - before;
         self.drop_chunk(spares);
@@ -177,13 +188,15 @@ impl Kept {
 
 impl KeptOutcomes {
     /// Counts the request of `session` that has this position and cluster time, before the service handles it.
+    /// Without a time, its outcomes have a stamp.
     #[inline]
-    pub(crate) fn on_message(&mut self, session: i64, position: i64, time: i64) {
+    pub(crate) fn on_message(&mut self, session: i64, position: i64, time: Option<i64>) {
         let Some(Entry { count, data, .. }) = self.callers.of_session_mut(session) else {
             return;
         };
         *count += 1;
-        self.current = Some((session, position));
+        let time = time.unwrap_or_else(|| stamp_of(*count, position));
+        (self.current, self.timestamp) = (Some((session, position)), time);
         if data.chunks.back().is_none_or(|it| it.bytes.len() >= CHUNK) {
             let bytes = self.spares.pop();
             data.chunks.push_back(Chunk {
@@ -245,6 +258,12 @@ impl KeptOutcomes {
     #[inline]
     pub(crate) fn keeps(&self, session: i64, position: i64) -> bool {
         self.current == Some((session, position))
+    }
+
+    /// Returns the timestamp or the stamp of such an outcome.
+    #[inline]
+    pub(crate) fn stamp(&self, session: i64, position: i64) -> Option<i64> {
+        self.keeps(session, position).then_some(self.timestamp)
     }
 
     /// Shrinks the outcomes of `session` to its limit, and then those of the largest callers to the common one.
@@ -320,7 +339,10 @@ impl KeptOutcomes {
         let caller = self.callers.of_session(session).into_iter();
         let all = caller.flat_map(|Entry { count, data, .. }| {
             let of_flag = |is_rejected: &bool| match is_rejected {
-                true => Outcome::Rejection(None),
+                true => Outcome::Rejection {
+                    timestamp: 0,
+                    reason: None,
+                },
                 false => Outcome::NotKept,
             };
             let flags = (data.first(*count)..).zip(data.flags.iter().map(of_flag));

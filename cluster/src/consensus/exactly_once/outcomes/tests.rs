@@ -33,7 +33,7 @@ fn bound(limits: Limits) -> KeptOutcomes {
 /// Applies requests at positions equal to their numbers. Every tenth is rejected, and four share a time.
 fn apply(kept: &mut KeptOutcomes, session: i64, numbers: std::ops::RangeInclusive<i64>) {
     for number in numbers {
-        kept.on_message(session, number, number / 4);
+        kept.on_message(session, number, Some(number / 4));
         let kind = if number % 10 == 0 { Rejection } else { Message };
         kept.on_offer(session, number, kind, &[number as u8; 100]);
     }
@@ -42,12 +42,20 @@ fn apply(kept: &mut KeptOutcomes, session: i64, numbers: std::ops::RangeInclusiv
 /// Checks the outcomes from `wanted` on, and returns the numbers of the first one, the first whole one and the last.
 fn check(kept: &KeptOutcomes, session: i64, wanted: i64) -> [i64; 3] {
     let all: Vec<_> = kept.since(session, wanted).collect();
-    let is_whole = |it: &Outcome<'_>| !matches!(it, Outcome::NotKept | Outcome::Rejection(None));
+    let is_whole = |it: &Outcome<'_>| {
+        !matches!(
+            it,
+            Outcome::NotKept | Outcome::Rejection { reason: None, .. }
+        )
+    };
     let whole = all.iter().find(|(_, it)| is_whole(it)).unwrap().0;
     for (&(number, outcome), expected_number) in all.iter().zip(all[0].0..) {
         let (timestamp, bytes) = (number / 4, &[number as u8; 100]);
         let expected = match (number % 10 == 0, number >= whole) {
-            (true, is_whole) => Outcome::Rejection(is_whole.then_some(bytes)),
+            (true, is_whole) => Outcome::Rejection {
+                timestamp: if is_whole { number / 4 } else { 0 },
+                reason: is_whole.then_some(bytes),
+            },
             (false, true) => Outcome::Response { timestamp, bytes },
             (false, false) => Outcome::NotKept,
         };
@@ -121,7 +129,7 @@ fn the_common_limit_is_met_at_the_cost_of_the_largest_caller() {
 fn a_response_that_is_too_long_displaces_no_other() {
     let mut kept = bound(SMALL);
     apply(&mut kept, 1, 1..=2);
-    kept.on_message(1, 3, 0);
+    kept.on_message(1, 3, Some(0));
     kept.on_offer(1, 3, Message, &vec![0; SMALL.caller]);
     let outcomes: Vec<_> = kept.since(1, 2).collect();
     assert!(matches!(
@@ -133,17 +141,23 @@ fn a_response_that_is_too_long_displaces_no_other() {
 #[test]
 fn a_request_whose_own_responses_exceed_the_limit_keeps_its_rejection() {
     let mut kept = bound(SMALL);
-    kept.on_message(1, 1, 0);
+    kept.on_message(1, 1, Some(0));
     (0..5).for_each(|_| kept.on_offer(1, 1, Message, &[0; 20_000]));
     kept.on_offer(1, 1, Rejection, b"no");
-    assert!(kept.since(1, 1).eq([(1, Outcome::Rejection(None))]));
+    assert!(kept.since(1, 1).eq([(
+        1,
+        Outcome::Rejection {
+            timestamp: 0,
+            reason: None
+        }
+    )]));
 }
 
 #[test]
 fn only_offers_to_the_sender_during_its_request_are_kept() {
     let mut kept = bound(SMALL);
-    kept.on_message(1, 1, 5);
-    kept.on_message(1, 2, 6);
+    kept.on_message(1, 1, Some(5));
+    kept.on_message(1, 2, Some(6));
     kept.on_offer(1, 2, Message, b"one");
     kept.on_offer(2, 2, Message, b"to another");
     kept.on_offer(1, 3, Message, b"from a timer");

@@ -154,6 +154,7 @@ impl NodeRequests {
                 response,
                 egress: Egress::for_one_answer(),
                 ingress_image: None,
+                key: None,
                 auth_state,
                 was_connected: false,
                 since_ns: None,

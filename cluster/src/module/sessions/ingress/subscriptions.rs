@@ -27,7 +27,7 @@ needs! {
     struct ClientIngressNeeds;
     mut: leader_log, sessions, notices, faults;
     ref: aeron, context, own, local_stream_id, services, log, now, control, counters, election,
-        comparison, members;
+        comparison, members, peers;
 }
 
 /// The component that receives the clients' messages.
@@ -145,6 +145,7 @@ impl Component for ClientIngress {
             log.allowance = self.throttle.allowance(progress, log.messages, slowest);
             log.may_pack = needs.log.format().has_packs && needs.members.roster().is_some();
         }
+        sessions.names_keys = needs.peers.senders.all_name_keys();
         let polled = sessions.poll_ingress(ingress, role, time);
         // An authorised client requests a snapshot as an operator would.
         for request in sessions.take_snapshot_requests() {

@@ -6,7 +6,9 @@ use taranis_transport::security::{AccessControl, PRINCIPAL_MAX, Verdict};
 use super::ConnectRequest;
 use crate::{
     consensus::codecs::{CLUSTER, ClusterTimeUnit, egress::Challenge, ingress::ChallengeResponse},
-    module::sessions::{fault::SessionFault, messenger::Messenger, table::Time},
+    module::sessions::{
+        fault::SessionFault, messenger::Messenger, session::KEY_PREFIX, table::Time,
+    },
 };
 
 /// The authentication state of a connecting client.
@@ -138,6 +140,10 @@ impl Authentication {
             Verdict::Authenticated(principal) if principal.len() > PRINCIPAL_MAX => {
                 let (id, length) = (request.id, principal.len());
                 messenger.report(SessionFault::Principal { id, length });
+                request.auth_state = AuthState::Rejected;
+            }
+            Verdict::Authenticated(principal) if principal.starts_with(KEY_PREFIX) => {
+                messenger.report(SessionFault::KeyPrincipal { id: request.id });
                 request.auth_state = AuthState::Rejected;
             }
             Verdict::Authenticated(principal) => {

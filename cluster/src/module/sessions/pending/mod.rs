@@ -33,6 +33,8 @@ pub(crate) struct ConnectRequest {
     pub(super) egress: Egress,
     pub(super) ingress_image: Option<i64>,
     pub(super) auth_state: AuthState,
+    /// The principal of the client's key, which counts if it has no other.
+    pub(super) key: Option<Box<[u8]>>,
     /// Whether the egress has ever been connected. If it disconnects, the client has given up.
     pub(super) was_connected: bool,
     /// The monotonic time from which the client's timeout runs. `None` until the response
@@ -216,7 +218,10 @@ impl ConnectRequest {
             timestamp: time.timestamp,
             response_stream_id: self.response.stream_id,
             response_channel: &self.response.channel,
-            encoded_principal: self.auth_state.principal(),
+            encoded_principal: match (self.auth_state.principal(), &self.key) {
+                ([], Some(key)) => key,
+                (principal, _) => principal,
+            },
         };
         let position = match log.offer(&[&event.to_vec()]) {
             Ok(position) => position,

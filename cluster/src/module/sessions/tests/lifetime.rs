@@ -202,6 +202,7 @@ fn a_pass_over_connect_requests_continues_until_it_has_visited_each_once() {
             },
             egress: Egress::default(),
             ingress_image: Some(id),
+            key: None,
             auth_state: AuthState::CredentialsReceived,
             was_connected: false,
             since_ns: Some(0),

@@ -69,7 +69,7 @@ fn a_lost_rejection_is_repeated() {
     stage.kill(leader);
     stage.mend_wire();
     match client.outcome(&mut stage) {
-        Err(ClusterError::Unanswerable { detail }) => assert!(detail.ends_with("it is empty")),
+        Err(ClusterError::Rejected { reason }) => assert_eq!(reason, "it is empty"),
         outcome => panic!("{outcome:?}"),
     }
 }

@@ -33,7 +33,7 @@ impl<const IS_CHECKED: bool> TypedService for Hashed<IS_CHECKED> {
         Vec::new()
     }
 
-    fn compare_with_stored(&self, _: &[u8]) -> Verdict {
+    fn follow_record(&self, _: &[u8]) -> Verdict {
         Verdict::Equal
     }
 

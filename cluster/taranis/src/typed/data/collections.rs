@@ -1,15 +1,12 @@
-//! The collections of `std` and of other crates. A map has the bytes and the shape of a list of pairs.
-#![expect(
-    clippy::disallowed_types,
-    reason = "users keep their state in hash maps"
-)]
+//! The collections of `std` and of other crates, except for hash tables. A map has the bytes and the shape of a list of pairs.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, HashSet, LinkedList, VecDeque},
-    hash::{BuildHasher, Hash},
+    collections::{BTreeMap, BTreeSet, BinaryHeap, LinkedList, VecDeque},
     rc::Rc,
     sync::Arc,
 };
+
+use taranis_runtime::idmap::IdMap;
 
 use super::standard::data;
 
@@ -37,7 +34,7 @@ slice!(impl[A: smallvec::Array<Item: Data> + 'static] smallvec::SmallVec<A>, A::
 
 /// Implements `Data` for any other collection.
 ///
-/// The order is `ordered` if it is a part of the value, `hashed` if it depends on the hasher `S`, and `heap` if
+/// The order is `ordered` if it is a part of the value, `hashed` for a `Lookup` with the hasher `S`, and `heap` if
 /// equal values may differ in it, but all members have the same. `$new` makes what `$add` fills, which is then
 /// converted to the collection. Both decide which of two equal keys is kept, so they must never change.
 macro_rules! collection {
@@ -52,7 +49,7 @@ macro_rules! collection {
                 let write = |to: &mut W, collection!(@entry $($part),+): collection!(@entry $(&$of),+)| {
                     $($part.write(to);)+
                 };
-                collection!(@write $order, to, it.iter(), write);
+                collection!(@write $order, to, it, write);
             },
             |from, depth| {
                 let (length, depth) = (from.length()?, depth.below()?);
@@ -71,27 +68,14 @@ macro_rules! collection {
     (@entry &$key:ident, &$value:ident) => { (&$key, &$value) };
     (@entry $one:ident) => { $one };
     (@entry $key:ident, $value:ident) => { ($key, $value) };
-    (@write ordered, $to:ident, $items:expr, $write:ident) => { $to.each($items, $write) };
-    (@write heap, $to:ident, $items:expr, $write:ident) => { $to.unordered(false, $items, $write) };
-    (@write hashed, $to:ident, $items:expr, $write:ident) => {
-        $to.unordered($to.form().sorts::<S>(), $items, $write)
+    (@write ordered, $to:ident, $it:ident, $write:ident) => { $to.each($it.iter(), $write) };
+    (@write heap, $to:ident, $it:ident, $write:ident) => { $to.unordered(false, $it.iter(), $write) };
+    (@write hashed, $to:ident, $it:ident, $write:ident) => {
+        $to.unordered($to.form().sorts::<S>(), $it.0.iter(), $write)
     };
 }
 
-/// Implements `Data` for a crate's map and set with a hasher.
-macro_rules! tables {
-    ($($map:ident)::+, $($set:ident)::+, $order:ident) => {
-        collection! {
-            impl[K: Data + Hash + Eq, V: Data, S: BuildHasher + Default + 'static] $($map)::+<K, V, S>,
-            $order (key: K, value: V),
-            |capacity| Self::with_capacity_and_hasher(capacity, S::default()), |it| it.insert(key, value)
-        }
-        collection! {
-            impl[T: Data + Hash + Eq, S: BuildHasher + Default + 'static] $($set)::+<T, S>, $order (item: T),
-            |capacity| Self::with_capacity_and_hasher(capacity, S::default()), |it| it.insert(item)
-        }
-    };
-}
+pub(super) use collection;
 
 collection!(impl[T: Data] VecDeque<T>, ordered (item: T), |capacity| Self::with_capacity(capacity), |it| it.push_back(item));
 collection!(impl[T: Data] LinkedList<T>, ordered (item: T), |_| Self::new(), |it| it.push_back(item));
@@ -101,20 +85,48 @@ collection! {
     impl[K: Data + Ord, V: Data] BTreeMap<K, V>, ordered (key: K, value: V),
     |_| Self::new(), |it| it.insert(key, value)
 }
-tables!(HashMap, HashSet, hashed);
-#[cfg(feature = "hashbrown")]
-tables!(hashbrown::HashMap, hashbrown::HashSet, hashed);
+
+data! {
+    impl[V: Data] IdMap<V>,
+    |it, to| {
+        to.number(it.len() as u64);
+        to.each(it.iter(), |to, (key, value)| {
+            key.write(to);
+            value.write(to);
+        });
+    },
+    |from, depth| {
+        let (length, depth, mut map) = (from.length()?, depth.below()?, Self::new());
+        for _ in 0..length {
+            map.insert(i64::read(from, depth)?, V::read(from, depth)?);
+        }
+        Ok(map)
+    },
+    |shapes| shapes.collection::<Self>(&[i64::shape, V::shape], true)
+}
+
 #[cfg(feature = "indexmap")]
-tables!(indexmap::IndexMap, indexmap::IndexSet, ordered);
+mod indexed {
+    use std::hash::{BuildHasher, Hash};
+
+    use super::data;
+
+    collection! {
+        impl[K: Data + Hash + Eq, V: Data, S: BuildHasher + Default + 'static] indexmap::IndexMap<K, V, S>,
+        ordered (key: K, value: V),
+        |capacity| Self::with_capacity_and_hasher(capacity, S::default()), |it| it.insert(key, value)
+    }
+    collection! {
+        impl[T: Data + Hash + Eq, S: BuildHasher + Default + 'static] indexmap::IndexSet<T, S>, ordered (item: T),
+        |capacity| Self::with_capacity_and_hasher(capacity, S::default()), |it| it.insert(item)
+    }
+}
 
 #[cfg(feature = "imbl")]
 mod persistent {
-    use imbl::{
-        GenericHashMap, GenericHashSet, GenericOrdMap, GenericOrdSet, GenericVector,
-        shared_ptr::SharedPointerKind,
-    };
+    use imbl::{GenericOrdMap, GenericOrdSet, GenericVector, shared_ptr::SharedPointerKind};
 
-    use super::*;
+    use super::data;
 
     /// They are built from a vector, which is fast if that is sorted.
     macro_rules! persistent {
@@ -129,12 +141,4 @@ mod persistent {
     persistent!(impl[T: Data + Clone] GenericVector<T, P>, ordered (item: T));
     persistent!(impl[T: Data + Clone + Ord] GenericOrdSet<T, P>, ordered (item: T));
     persistent!(impl[K: Data + Clone + Ord, V: Data + Clone] GenericOrdMap<K, V, P>, ordered (key: K, value: V));
-    persistent! {
-        impl[T: Data + Clone + Hash + Eq, S: BuildHasher + Clone + Default + 'static] GenericHashSet<T, S, P>,
-        hashed (item: T)
-    }
-    persistent! {
-        impl[K: Data + Clone + Hash + Eq, V: Data + Clone, S: BuildHasher + Clone + Default + 'static]
-        GenericHashMap<K, V, S, P>, hashed (key: K, value: V)
-    }
 }

@@ -24,6 +24,8 @@ pub(in crate::typed) enum Stop {
     Unwanted,
     /// A value of the type with this name is too deep.
     TooDeep(&'static str),
+    /// A value of the type with this name does not survive its conversion.
+    Lossy(&'static str),
 }
 
 /// Returns the hash of a value of up to about `length_max` bytes. A value that may be deep needs the large stack.
@@ -32,7 +34,25 @@ pub(in crate::typed) fn hash(
     length_max: usize,
     is_wanted: &dyn Fn() -> bool,
 ) -> Result<StateHash, Stop> {
+    hash_with(value, length_max, is_wanted, false)
+}
+
+/// Like [`hash`], and fails if a conversion would change a part of the value.
+pub(in crate::typed) fn hash_checked(
+    value: &impl Data,
+    is_wanted: &dyn Fn() -> bool,
+) -> Result<StateHash, Stop> {
+    hash_with(value, usize::MAX, is_wanted, true)
+}
+
+fn hash_with(
+    value: &impl Data,
+    length_max: usize,
+    is_wanted: &dyn Fn() -> bool,
+    checks_conversions: bool,
+) -> Result<StateHash, Stop> {
     let mut hasher = Hasher {
+        checks_conversions,
         digest: 0,
         length: 0,
         length_max,
@@ -57,6 +77,7 @@ struct Hasher<'a> {
     check_at: usize,
     stack: StackLimit,
     is_wanted: &'a dyn Fn() -> bool,
+    checks_conversions: bool,
     stop: Option<Stop>,
 }
 
@@ -128,6 +149,14 @@ impl Writer for Hasher<'_> {
     }
 
     #[inline]
+    fn converted<T>(&mut self, is_kept: impl FnOnce() -> bool) {
+        if self.checks_conversions && !is_kept() {
+            self.stop.get_or_insert(Stop::Lossy(type_name::<T>()));
+            self.check_at = 0;
+        }
+    }
+
+    #[inline]
     fn each<I: Iterator>(&mut self, items: I, mut write: impl FnMut(&mut Self, I::Item)) {
         // Elements without bytes would never reach the limit.
         if items.size_hint().0 > self.length_max {
@@ -161,6 +190,10 @@ impl fmt::Display for Stop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unwanted => f.write_str("it is no longer wanted"),
+            Self::Lossy(name) => write!(
+                f,
+                "a `{name}` differs after its conversion with `via` and back"
+            ),
             Self::TooDeep(name) => write!(
                 f,
                 "a `{name}` is nested too deeply for the stack; keep a long chain in a collection"
@@ -183,6 +216,7 @@ mod tests {
     use rust_decimal::Decimal;
 
     use super::*;
+    use crate::typed::Lookup;
 
     fn of(value: &impl Data) -> u64 {
         hash(value, usize::MAX, &|| true).unwrap().value
@@ -192,14 +226,16 @@ mod tests {
     fn equal_tables_have_equal_digests_in_any_order_and_with_any_hasher() {
         let state = |keys: &mut dyn Iterator<Item = u32>| {
             let keys: Vec<_> = keys.collect();
-            let set = |key: &u32| (*key, (0..key % 9).collect::<HashSet<_>>());
+            let set = |key: &u32| (*key, (0..key % 9).collect::<Lookup<HashSet<_>>>());
             of(&(
-                keys.iter().map(set).collect::<HashMap<_, _>>(),
+                keys.iter().map(set).collect::<Lookup<HashMap<_, _>>>(),
                 keys.iter()
                     .map(set)
-                    .collect::<rustc_hash::FxHashMap<_, _>>(),
-                keys.iter().map(set).collect::<imbl::HashMap<_, _>>(),
-                imbl::vector![keys.iter().copied().collect::<imbl::HashSet<u32>>()],
+                    .collect::<Lookup<rustc_hash::FxHashMap<_, _>>>(),
+                keys.iter()
+                    .map(set)
+                    .collect::<Lookup<imbl::HashMap<_, _>>>(),
+                imbl::vector![keys.iter().copied().collect::<Lookup<imbl::HashSet<u32>>>()],
                 keys.iter().copied().collect::<BinaryHeap<_>>(),
             ))
         };
@@ -232,7 +268,7 @@ mod tests {
         ]);
         all_differ(&[[(0, 0), (1, 1)], [(0, 1), (1, 0)], [(0, 0), (1, 0)]].map(BTreeMap::from));
         let sets = [[vec![1], vec![]], [vec![], vec![1]]];
-        all_differ(&sets.map(|it| it.map(HashSet::<u8>::from_iter)));
+        all_differ(&sets.map(|it| it.map(Lookup::<HashSet<u8>>::from_iter)));
     }
 
     #[test]
@@ -247,7 +283,7 @@ mod tests {
         let map = HashMap::from([('a', vec![Some(-1), None]), ('b', vec![])]);
         let time = chrono::DateTime::from_timestamp_nanos(1 << 60);
         let value = (
-            map,
+            Lookup::from(map),
             1.5,
             "x".repeat(300),
             true,

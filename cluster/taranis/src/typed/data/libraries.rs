@@ -56,9 +56,13 @@ mod of_rust_decimal {
             to.text([bits as u64, (bits >> 64) as u64], it);
         },
         |from, _| {
-            let text = from.text()?;
+            let text = from.short_text()?;
             let parsed = text.parse().or_else(|_| Self::from_scientific(text));
             let mut decimal = parsed.map_err(|_| Invalid::Value)?;
+            // `rescale` can exceed the 28 places that `rust_decimal` reads. Such a value is not safe in all arithmetic.
+            if decimal.scale() == 28 && from.is_of_service() {
+                decimal.rescale(text.split_once('.').map_or(28, |it| it.1.len() as u32));
+            }
             // `rust_decimal` writes the sign of a zero, and does not read it.
             if decimal.is_zero() && !from.is_former {
                 decimal.set_sign_negative(text.starts_with('-'));
@@ -103,7 +107,7 @@ mod of_chrono {
             data! {
                 impl[] $type,
                 |$it, to| to.text($words, format_args!("{:?}", $it)),
-                |from, _| from.text()?.parse().map_err(|_| Invalid::Value),
+                |from, _| from.short_text()?.parse().map_err(|_| Invalid::Value),
                 |shapes| String::shape(shapes)
             }
         )*};
@@ -129,11 +133,26 @@ mod of_chrono {
             }
         },
         |from, _| {
-            let text = from.text()?;
-            let with_seconds = || parse_with_seconds(text).filter(|_| !from.is_former);
-            text.parse().ok().or_else(with_seconds).ok_or(Invalid::Value)
+            let text = from.short_text()?;
+            let parse = |text: &str| text.parse().ok().or_else(|| parse_with_seconds(text).filter(|_| !from.is_former));
+            let at_limit = || parse_at_limit(text, parse).filter(|_| !from.is_before_mark);
+            parse(text).or_else(at_limit).ok_or(Invalid::Value)
         },
         |shapes| String::shape(shapes)
+    }
+
+    /// Parses an instant whose offset puts its local time beyond the first or the last year. The calendar repeats after
+    /// 400 years.
+    fn parse_at_limit(
+        text: &str,
+        parse: impl Fn(&str) -> Option<DateTime<FixedOffset>>,
+    ) -> Option<DateTime<FixedOffset>> {
+        let (year, rest) = text.split_at_checked("+262143".len())?;
+        let year: i32 = year.parse().ok()?;
+        let nearer = parse(&format!("{:+}{rest}", year - 400 * year.signum()))?;
+        let utc = nearer.naive_utc();
+        let utc = utc.with_year(utc.year() + 400 * year.signum())?;
+        Some(DateTime::from_naive_utc_and_offset(utc, *nearer.offset()))
     }
 
     /// Parses an instant whose offset has seconds, which `chrono` writes and does not read.

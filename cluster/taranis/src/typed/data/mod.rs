@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `encoder`, `hasher` | The two writers, of bytes and of a digest |
 //! | `reader` | Decoding within bounds |
+//! | `lookup` | Hash tables |
 //! | `standard`, `collections`, `libraries` | The types of `std` and of other crates |
 
 mod collections;
 mod encoder;
 mod hasher;
 mod libraries;
+mod lookup;
 mod reader;
 mod standard;
 
@@ -17,10 +19,11 @@ use std::fmt::Display;
 
 pub(super) use self::{
     encoder::Encoder,
-    hasher::{Stop, hash},
+    hasher::{Stop, hash, hash_checked},
 };
 pub use self::{
     encoder::Form,
+    lookup::{AnyOrder, FixedOrder, Lookup, Order},
     reader::{Depth, Invalid, Reader},
 };
 use super::shape::ShapeBuilder;
@@ -30,15 +33,15 @@ use super::shape::ShapeBuilder;
 /// Derive it for a struct or an enum whose fields have it. It is implemented for the numbers, strings, tuples,
 /// arrays, pointers and collections of `std`, and for `Option`, `Result`, `Range`, `Duration` and `Reverse`. The
 /// types of `bytes`, `chrono`, `hashbrown`, `imbl`, `indexmap`, `ordered-float`, `rust_decimal`, `serde_bytes`,
-/// `smallvec`, `time` and `uuid` need the feature with their crate's name.
+/// `smallvec`, `time` and `uuid` need the feature with their crate's name. A hash table needs a [`Lookup`] around it.
 ///
 /// | `#[data(...)]` | On | Effect |
 /// |---|---|---|
-/// | `via = Type` | A field or a type | Stores a clone as that type. It needs `Into<Type>`, and `From<Type>` or `TryFrom<Type>`. |
+/// | `via = Type` | A field or a type | Stores a clone as that type. It needs `PartialEq`, `Into<Type>`, and `From<Type>` or `TryFrom<Type>`. |
 /// | `skip`, `skip = function` | A field | Leaves it out. Decoding gives its default, or the function's result. |
 /// | `rebuild = function` | A type | Passes `&mut Self` to the function after decoding. If that returns an `Err`, the value is refused. |
 /// | `transparent` | A struct with one stored field | Adds no level to its shape. |
-/// | `other` | The last variant | Stands for all unknown variants without fields. |
+/// | `other` | The last variant | Stands for all unknown variants. Those must have no fields. |
 /// | `plain` | Anything | Ignores an attribute of serde that would otherwise be an error. |
 /// | `bound = "T: Data"` | A type | Replaces the derived bounds, as generic types that contain each other need. |
 ///
@@ -67,6 +70,8 @@ use super::shape::ShapeBuilder;
     message = "`{Self}` cannot be replicated, because it does not implement `Data`",
     label = "this type has no known encoding",
     note = "if it is your own type, add `#[derive(taranis::typed::Data)]`",
+    note = "a hash table's order differs between members, so wrap it in `taranis::typed::Lookup`, or use an \
+            ordered map such as `BTreeMap` or `imbl::OrdMap`",
     note = "if it is from bytes, chrono, hashbrown, imbl, indexmap, ordered-float, rust_decimal, serde_bytes, \
             smallvec, time or uuid, turn on the feature of `taranis` with that name",
     note = "in place of a clock's instant, store `context.time()`; in place of a lock, a cell or a reference, the \
@@ -141,6 +146,10 @@ pub trait Writer: Sized {
     /// Writes a value of a type that may contain itself.
     fn nested<T>(&mut self, write: impl FnOnce(&mut Self));
 
+    /// Notes that a `T` is stored as another type. `is_kept` returns whether it survives that.
+    #[inline]
+    fn converted<T>(&mut self, _is_kept: impl FnOnce() -> bool) {}
+
     /// Writes elements whose order is a part of the value.
     fn each<I: Iterator>(&mut self, items: I, write: impl FnMut(&mut Self, I::Item));
 
@@ -153,13 +162,19 @@ pub trait Writer: Sized {
     );
 }
 
-/// Returns the value that is stored for one with `#[data(via = Stored)]`.
+/// Writes a value with `#[data(via = Stored)]`.
 #[inline]
-pub fn to_stored<T: Clone + Into<Stored>, Stored>(value: &T) -> Stored {
-    value.clone().into()
+pub fn write_stored<T: Clone + PartialEq + Into<Stored>, Stored: Data + TryInto<T>>(
+    value: &T,
+    to: &mut impl Writer,
+) {
+    let stored = || value.clone().into();
+    // A value that has a NaN equals nothing.
+    to.converted::<T>(|| stored().try_into().is_ok_and(|it| it == *value) || value.ne(value));
+    stored().write(to);
 }
 
-/// Undoes [`to_stored`].
+/// Returns the value for one that [`write_stored`] has written.
 #[inline]
 pub fn from_stored<T, Stored: TryInto<T>>(stored: Stored) -> Result<T, Invalid> {
     stored.try_into().map_err(|_| Invalid::Value)

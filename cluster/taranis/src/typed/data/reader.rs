@@ -6,19 +6,24 @@
 //! | overflow the stack | a recursive type is decoded by recursion | [`DEPTH_MAX`] levels |
 //! | exhaust the memory | a collection may reserve room for the length that the message claims | All claims together are believed up to the message's length. |
 //! | take for ever | an element such as `()` has no bytes | One element per byte, and [`EMPTY_MAX`] more |
+//! | do either in another crate | a parser may recurse for each character | [`TEXT_MAX`] bytes |
+//!
+//! What depends on the sizes of a service's types is bounded by its [`Budget`](crate::typed::shape::Budget).
 
 use std::fmt;
 
 use postcard_core::de::Flavor;
 
 use super::Data;
-use crate::typed::stack::StackLimit;
+use crate::typed::{shape::MEMORY_MAX, stack::StackLimit};
 
 /// How many options, enums, collections, tuples and structs may contain a value. Members must agree on
 /// what they reject, so this must never change.
 const DEPTH_MAX: u32 = 128;
 /// How many more elements than bytes a message may have. This must never change either.
 const EMPTY_MAX: usize = 1 << 16;
+/// The longest text of a decimal or a timestamp. This must never change either.
+const TEXT_MAX: usize = 128;
 /// The most bytes that a collection reserves before it has read its elements.
 const RESERVED_MAX: usize = 1 << 20;
 
@@ -35,6 +40,10 @@ pub enum Invalid {
     Stack,
     /// They claim too many elements.
     Elements,
+    /// Their value would take too much memory.
+    Memory,
+    /// They have too long a text for a decimal or a timestamp.
+    Text,
 }
 
 /// The number of levels that may follow.
@@ -59,6 +68,8 @@ pub struct Reader<'a> {
     stack: StackLimit,
     /// Whether values are read in the former coding, that of format 7.
     pub(in crate::typed) is_former: bool,
+    /// Whether values are read as in format 8, without [`TEXT_MAX`].
+    pub(in crate::typed) is_before_mark: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -71,14 +82,23 @@ impl<'a> Reader<'a> {
             reserved: bytes.len(),
             stack: StackLimit::NONE,
             is_former: false,
+            is_before_mark: false,
         }
     }
 
     /// A state is no outside input, and may be as deep as the stack allows.
     pub(in crate::typed) const fn of_state(bytes: &'a [u8], stack: StackLimit) -> Self {
         Self {
-            depth: Depth(u32::MAX),
             elements: usize::MAX,
+            ..Self::of_service(bytes, stack)
+        }
+    }
+
+    /// A service's own message may be as deep as that too.
+    #[inline]
+    pub(in crate::typed) const fn of_service(bytes: &'a [u8], stack: StackLimit) -> Self {
+        Self {
+            depth: Depth(u32::MAX),
             stack,
             ..Self::of_message(bytes)
         }
@@ -139,7 +159,7 @@ impl<'a> Reader<'a> {
 
     /// Reads a length and that many bytes, which count neither as a level nor as elements.
     #[inline]
-    pub(super) fn slice(&mut self) -> Result<&'a [u8], Invalid> {
+    pub(in crate::typed) fn slice(&mut self) -> Result<&'a [u8], Invalid> {
         let length = self.value()?;
         self.try_take_n(length)
     }
@@ -147,6 +167,22 @@ impl<'a> Reader<'a> {
     #[inline]
     pub(super) fn text(&mut self) -> Result<&'a str, Invalid> {
         str::from_utf8(self.slice()?).map_err(|_| Invalid::Value)
+    }
+
+    /// Returns whether the bytes are no outside input.
+    #[cfg(feature = "rust_decimal")]
+    pub(super) const fn is_of_service(&self) -> bool {
+        self.depth.0 > DEPTH_MAX
+    }
+
+    /// Reads a text that another crate is to parse.
+    #[cfg(any(feature = "chrono", feature = "rust_decimal"))]
+    #[inline]
+    pub(super) fn short_text(&mut self) -> Result<&'a str, Invalid> {
+        let text = self.text()?;
+        (text.len() <= TEXT_MAX || self.is_before_mark)
+            .then_some(text)
+            .ok_or(Invalid::Text)
     }
 }
 
@@ -178,6 +214,11 @@ impl fmt::Display for Invalid {
             Self::Value => f.write_str("they hold an unknown variant or an invalid value"),
             Self::Levels => write!(f, "they have over {DEPTH_MAX} levels"),
             Self::Stack => f.write_str("they are nested too deeply for the stack"),
+            Self::Memory => write!(f, "their value would take over {} MiB", MEMORY_MAX >> 20),
+            Self::Text => write!(
+                f,
+                "they hold a decimal or a timestamp of over {TEXT_MAX} bytes"
+            ),
             Self::Elements => write!(
                 f,
                 "they end too early, or hold over {EMPTY_MAX} elements that have no bytes"

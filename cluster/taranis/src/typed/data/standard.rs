@@ -1,4 +1,4 @@
-//! The types of `std` other than its collections.
+//! The types of `std` other than its collections, and a client's session.
 
 use std::{
     cmp::Reverse, convert::identity, marker::PhantomData, num::NonZero, ops::Range, rc::Rc,
@@ -10,8 +10,10 @@ use postcard_core::{
     varint::{de_zig_zag_i16, varint_u128, zig_zag_i64, zig_zag_i128},
 };
 
+use taranis_cluster::service::typed::session_of;
+
 use super::{Form, Writer};
-use crate::typed::shape::Primitive;
+use crate::{cluster::ClientSession, typed::shape::Primitive};
 
 /// Implements `Data` from the bodies of its functions. Further items may follow them. All of them
 /// can use the names in the signatures.
@@ -227,6 +229,8 @@ stored_as!(impl[T: Data] Rc<T>, T, |it| **it, |value| Some(Self::new(value)));
 stored_as!(impl[T: Data] Arc<T>, T, |it| **it, |value| Some(Self::new(value)));
 stored_as!(impl[T: Data] Reverse<T>, T, |it| it.0, |value| Some(Self(value)));
 stored_as!(impl[T: ?Sized + 'static] PhantomData<T>, (), |_it| (), |()| Some(Self));
+
+stored_as!(impl[] ClientSession, i64, |it| it.id(), |id| Some(session_of(id)));
 
 data! {
     impl[] (),

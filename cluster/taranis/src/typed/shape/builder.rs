@@ -5,7 +5,7 @@ use std::{any::TypeId, collections::BTreeMap};
 use super::{Node, Part, Primitive, Shapes, Style};
 
 /// A type's `Data::shape`.
-type Shape = fn(&mut ShapeBuilder) -> usize;
+pub(in crate::typed) type Shape = fn(&mut ShapeBuilder) -> usize;
 
 /// The shapes so far.
 #[derive(Default)]

@@ -86,7 +86,8 @@ impl Comparison<'_> {
                 return Some(Verdict::not_checked(format_args!("`{path}` has no shape")));
             };
             on_pair(corrected);
-            let verdict = self.place([one, other], (ids, path.clone()), &mut queue);
+            let verdict = (self.misread_variant(root, corrected, &path))
+                .unwrap_or_else(|| self.place([one, other], (ids, path.clone()), &mut queue));
             Some(match verdict {
                 Verdict::Different { .. } if self.may_be_aliases(ids) => {
                     push_parts([one, other], &path, &mut queue);
@@ -114,6 +115,31 @@ impl Comparison<'_> {
             && self.tolerance != Tolerance::Activation
             && self.shapes[longer].corrections.is_none()
             && self.shapes[own].style(ids[own]) == Some(Style::Open)
+    }
+
+    /// Finds a variant with fields that an open enum lacks. Its reader would take those for whatever follows.
+    fn misread_variant(self, root: usize, ids: [usize; 2], path: &str) -> Option<Verdict> {
+        let [Some(Node::Variants(a)), Some(Node::Variants(b))] = self.nodes(ids) else {
+            return None;
+        };
+        let (open, longer) = if a.len() < b.len() { (0, b) } else { (1, a) };
+        let is_reader = match self.tolerance {
+            Tolerance::Stored => true,
+            // The service is the second side, and reads requests and queries.
+            Tolerance::Client => matches!(root, 1 | 3) == (open == 1),
+            Tolerance::Activation => false,
+        };
+        (is_reader && self.shapes[open].style(ids[open]) == Some(Style::Open)).then_some(())?;
+        let has_fields = |it: &&Part| {
+            self.shapes[1 - open].nodes.get(it.node) != Some(&Node::Fields(Vec::new()))
+        };
+        let variant = longer[a.len().min(b.len())..].iter().find(has_fields)?;
+        let mut kinds = ["a variant with fields"; 2];
+        kinds[open] = "read as `other` without them";
+        Some(self.different(
+            format!("{path}::{}", variant.name(0)),
+            kinds.map(str::to_owned),
+        ))
     }
 
     /// Compares two nodes, and queues their parts.

@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn only_a_type_that_does_not_contain_itself_is_shallow() {
-        assert!(is_shallow::<(Order, imbl::HashMap<u8, imbl::Vector<Order>>)>());
+        assert!(is_shallow::<(Order, imbl::OrdMap<u8, imbl::Vector<Order>>)>());
         assert!(is_shallow::<Vec<Vec<Option<Vec<Result<u8, ()>>>>>>());
         assert!(!is_shallow::<Tree>());
         assert!(!is_shallow::<(u8, Vec<Tree>)>());

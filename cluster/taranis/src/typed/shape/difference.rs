@@ -4,11 +4,14 @@
 //! value is added to the sum of its place, so the order of a hash table does not count. The first place with
 //! another sum in the other value is where they differ.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::{
+    collections::BTreeMap,
+    fmt::{Display, Write as _},
+};
 
 use taranis_cluster::consensus::output::{hash, mix};
 
-use super::{Node, Part, Shapes, Style};
+use super::{Node, Part, Primitive, Shapes, Style};
 use crate::typed::{
     data::{Invalid, Reader},
     stack::{FOR_HASH, StackLimit},
@@ -21,7 +24,10 @@ const PLACES_MAX: usize = 1 << 14;
 struct Walk<'a> {
     shapes: &'a Shapes,
     reader: Reader<'a>,
+    has_texts: bool,
+    /// It is empty if the places are not told apart, which is much faster.
     path: String,
+    total: u64,
     /// For each place, how many have come before it, and its sum.
     sums: BTreeMap<String, (usize, u64)>,
 }
@@ -34,21 +40,37 @@ impl Shapes {
         label: &str,
         values: [&[u8]; 2],
     ) -> String {
-        let [one, other] = values.map(|bytes| {
-            let mut walk = Walk {
-                shapes: self,
-                reader: Reader::of_state(bytes, StackLimit::after(FOR_HASH)),
-                path: label.to_owned(),
-                sums: BTreeMap::new(),
-            };
-            // What precedes an error can still be compared.
-            _ = walk.value(self.roots[root], 0);
-            walk.sums
-        });
+        let [one, other] = values.map(|bytes| self.walk(root, label, bytes, true).sums);
         let differs =
             |(path, own): &(String, (usize, u64))| other.get(path).is_some_and(|it| it.1 != own.1);
         let first = one.into_iter().filter(differs).min_by_key(|it| it.1.0);
         first.map_or_else(|| label.to_owned(), |it| it.0)
+    }
+
+    /// Returns whether two values of a root differ in more than the order of their hash tables. Without `has_texts`,
+    /// the contents of strings do not count either.
+    pub(in crate::typed) fn differ(
+        &self,
+        root: usize,
+        values: [&[u8]; 2],
+        has_texts: bool,
+    ) -> bool {
+        let total = |bytes| self.walk(root, "", bytes, has_texts).total;
+        values[0] != values[1] && total(values[0]) != total(values[1])
+    }
+
+    fn walk<'a>(&'a self, root: usize, label: &str, bytes: &'a [u8], has_texts: bool) -> Walk<'a> {
+        let mut walk = Walk {
+            shapes: self,
+            reader: Reader::of_state(bytes, StackLimit::after(FOR_HASH)),
+            has_texts,
+            path: label.to_owned(),
+            total: 0,
+            sums: BTreeMap::new(),
+        };
+        // What precedes an error can still be compared.
+        _ = walk.value(self.roots[root], 0);
+        walk
     }
 }
 
@@ -60,9 +82,10 @@ impl Walk<'_> {
         match &shapes.nodes[id] {
             Node::Unknown => return Err(Invalid::Value),
             Node::Primitive(primitive) => {
-                let mut text = String::new();
-                primitive.print(&mut self.reader, &mut text)?;
-                self.add(hash(indices, text.as_bytes()));
+                let bytes = primitive.skip(&mut self.reader)?;
+                if self.has_texts || *primitive != Primitive::String {
+                    self.add(hash(indices, bytes));
+                }
             }
             Node::Option(inner) => {
                 let is_some: bool = self.reader.value()?;
@@ -93,7 +116,8 @@ impl Walk<'_> {
             }
             Node::Fields(fields) => {
                 for (index, field) in fields.iter().enumerate() {
-                    self.below(format_args!(".{}", field.name(index)), field.node, indices)?;
+                    let name: &dyn Display = field.names.first().map_or(&index, |it| it);
+                    self.below(format_args!(".{name}"), field.node, indices)?;
                 }
             }
             Node::Variants(variants) => {
@@ -117,7 +141,7 @@ impl Walk<'_> {
         indices: u64,
     ) -> Result<(), Invalid> {
         let length = self.path.len();
-        if length < PATH_MAX && self.sums.len() < PLACES_MAX {
+        if (1..PATH_MAX).contains(&length) && self.sums.len() < PLACES_MAX {
             _ = self.path.write_fmt(step);
         }
         self.value(id, indices)?;
@@ -126,6 +150,10 @@ impl Walk<'_> {
     }
 
     fn add(&mut self, word: u64) {
+        self.total = self.total.wrapping_add(word);
+        if self.path.is_empty() {
+            return;
+        }
         let count = self.sums.len();
         let (_, sum) = self.sums.entry(self.path.clone()).or_insert((count, 0));
         *sum = sum.wrapping_add(word);
@@ -155,7 +183,7 @@ mod tests {
     #[derive(Data)]
     struct Book {
         queue: Vec<(u8, String)>,
-        orders: HashMap<u8, Kind>,
+        orders: crate::typed::Lookup<HashMap<u8, Kind>>,
         last: Option<f64>,
     }
 

@@ -4,11 +4,13 @@
 //! |---|---|
 //! | `builder` | Collects the shapes that the types declare |
 //! | `comparison` | Whether two shapes give all bytes the same meaning |
+//! | `budget` | What a message may cost |
 //! | `depth` | Whether a value can be cloned without measuring its depth |
 //! | `text`, `difference` | What an encoded value holds, and where two differ |
 //!
 //! The log and the snapshots hold shapes in postcard's format, so their types must never change.
 
+mod budget;
 mod builder;
 mod comparison;
 mod depth;
@@ -18,10 +20,15 @@ mod text;
 use std::{collections::BTreeMap, fmt};
 
 pub use self::builder::ShapeBuilder;
-pub(super) use self::comparison::{Comparison, Tolerance};
+pub(super) use self::{
+    budget::{Budget, MEMORY_MAX},
+    builder::Shape,
+    comparison::{Comparison, Tolerance},
+};
 use super::{Data, codec::encode_into, data::Invalid, decode};
 
 /// The number of a service's types. In the encoded shapes, a zero and the corrections follow their roots.
+/// An open enum is corrected to itself there, which changes nothing for earlier releases.
 const ROOTS: usize = 6;
 
 /// The shapes of several types, as a graph. The names of types are no part of it.
@@ -95,6 +102,8 @@ impl Shapes {
         if let Some(corrections) = &self.corrections {
             roots.resize(ROOTS + 1, 0);
             roots.extend(corrections.as_flattened());
+            let open = self.styles.iter().filter(|it| *it.1 == Style::Open);
+            roots.extend(open.flat_map(|it| [it.0; 2]));
         }
         encode_into(&(self.nodes.clone(), roots), &mut Vec::new()).to_vec()
     }
@@ -103,6 +112,12 @@ impl Shapes {
         let mut shapes: Self = decode(bytes).ok()?;
         let pairs = shapes.roots.get(ROOTS + 1..);
         shapes.corrections = pairs.map(|it| it.as_chunks().0.to_vec());
+        let open = shapes
+            .corrections
+            .iter()
+            .flatten()
+            .filter(|it| it[0] == it[1]);
+        shapes.styles = open.map(|it| (it[0], Style::Open)).collect();
         shapes.roots.truncate(ROOTS);
         Some(shapes)
     }

@@ -95,7 +95,7 @@ impl Printer<'_> {
 
 impl Primitive {
     /// Reads a value, and appends its text.
-    pub(super) fn print(self, reader: &mut Reader<'_>, text: &mut String) -> Result<(), Invalid> {
+    fn print(self, reader: &mut Reader<'_>, text: &mut String) -> Result<(), Invalid> {
         macro_rules! print_as {
             ($($primitive:ident $type:ty),*) => {
                 match self {

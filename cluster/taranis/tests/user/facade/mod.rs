@@ -16,7 +16,7 @@ const FUNCTIONS: [&str; 11] = [
     "run_member",
     "service_test",
     "system_environment",
-    "to_stored",
+    "write_stored",
 ];
 
 /// Returns the globs, modules and crates that a text re-exports.

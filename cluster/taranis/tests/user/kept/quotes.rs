@@ -1,19 +1,14 @@
 //! The service that has written the directories of `coding` and `faults`. Its types and logic must never change.
-#![expect(
-    clippy::disallowed_types,
-    reason = "users keep their state in hash maps"
-)]
 
-use std::{
-    collections::HashSet,
-    hash::{BuildHasherDefault, Hasher},
-};
+use std::hash::{BuildHasherDefault, Hasher};
 
 use rust_decimal::Decimal;
 use taranis::{
     cluster::{Query, QueryError, Rejection},
     typed::{Context, Data, Service},
 };
+
+use crate::tables::HashSet;
 
 /// Keeps the prices that it has read, and publishes all that the two codings treat differently.
 #[derive(Clone, Default, Data)]

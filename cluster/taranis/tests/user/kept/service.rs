@@ -7,10 +7,12 @@ use taranis::{
     typed::{Context, Data, Service, Typed},
 };
 
+use crate::tables::PersistentMap;
+
 /// Version 1. It has a collection of each kind that the digest treats differently.
 #[derive(Clone, Debug, Default, PartialEq, Data)]
 pub struct Accounts {
-    balances: imbl::HashMap<String, i64>,
+    balances: PersistentMap<String, i64>,
     journal: imbl::Vector<Payment>,
     /// The payments that wait for a timer, by the timer's id.
     delayed: imbl::OrdMap<i64, Payment>,
@@ -157,7 +159,7 @@ impl Bank {
             delayed,
             closed,
         } = &self.accounts;
-        let balances: BTreeMap<_, _> = balances.iter().collect();
+        let balances: BTreeMap<_, _> = balances.sorted().collect();
         let journal: Vec<_> = journal.iter().map(|it| it.amount).collect();
         let documents: Vec<_> = (self.documents.iter())
             .map(|(letter, text)| (letter, text.matches(*letter).count()))

@@ -138,7 +138,7 @@ struct Converted<S: Into<i32> + From<u8>> {
     _stored: PhantomData<fn() -> S>,
 }
 
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 struct Amount(u8);
 
 #[derive(Data)]

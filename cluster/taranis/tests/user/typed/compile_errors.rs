@@ -11,7 +11,40 @@ use std::{
 use taranis_runtime::testing::FreshDir;
 
 /// Each item, the part of its source that the error must point to, and two texts that it must have.
-const CASES: [(&str, &str, [&str; 2]); 15] = [
+const CASES: [(&str, &str, [&str; 2]); 21] = [
+    (
+        "#[derive(Data)] struct Bids(std::collections::HashMap<u8, u8>);",
+        "std::collections",
+        ["`taranis::typed::Lookup`", "`BTreeMap`"],
+    ),
+    (
+        "type Set = std::collections::HashSet<u8>; #[derive(Data)] struct Bids(#[data(skip)] Set);",
+        "Set)",
+        [
+            "a hash table cannot be replicated",
+            "`taranis::typed::Lookup`",
+        ],
+    ),
+    (
+        "use std::collections::HashMap; #[derive(Data)] struct Bids(#[data(skip)] Option<(u8, HashMap<u8, u8>)>);",
+        "HashMap<",
+        ["a hash table cannot be replicated", "`BTreeMap`"],
+    ),
+    (
+        "#[derive(Clone, PartialEq, Data)] #[data(via = u8)] struct Bids(std::collections::HashMap<u8, u8>); impl From<Bids> for u8 { fn from(_: Bids) -> u8 { 0 } } impl From<u8> for Bids { fn from(_: u8) -> Self { todo!() } }",
+        "std::collections",
+        ["a hash table cannot be replicated", "`BTreeMap`"],
+    ),
+    (
+        "#[derive(Clone)] struct Own; #[derive(Data)] struct Book(#[data(via = u8)] Own); impl From<Own> for u8 { fn from(_: Own) -> u8 { 0 } } impl From<u8> for Own { fn from(_: u8) -> Own { Own } }",
+        "Own);",
+        ["PartialEq", "write_stored"],
+    ),
+    (
+        "fn send<S: taranis::typed::Service>(context: &mut taranis::typed::Context<'_, '_, S>) { context.session().unwrap().send(context, b\"a fill\"); }",
+        "context, b",
+        ["mismatched types", "Cluster"],
+    ),
     (
         "struct Slab; #[derive(Data)] struct Book { orders: Vec<Slab> }",
         "Vec<Slab>",

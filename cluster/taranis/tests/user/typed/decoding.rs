@@ -1,12 +1,12 @@
 //! Tests that no message stops a member, and that what a service sends is the same on all of them.
 
-use std::collections::HashMap;
-
 use taranis::{
     cluster::Rejection,
     testing::{Failure, Rng},
     typed::{Context, Data, Service, TestClient, Typed, decode, encode, service_test},
 };
+
+use crate::tables::{HashMap, PersistentMap};
 
 use super::{decode_target::check, restart_all};
 
@@ -47,7 +47,7 @@ fn elements_without_bytes_are_bounded_in_all_collections_together() {
     );
 }
 
-#[derive(Clone, Data)]
+#[derive(Clone, PartialEq, Data)]
 #[data(via = u8)]
 struct Even(u8);
 
@@ -64,7 +64,7 @@ impl From<u8> for Even {
     }
 }
 
-type Tags = imbl::HashMap<u32, HashMap<u8, u8>>;
+type Tags = PersistentMap<u32, HashMap<u8, u8>>;
 
 /// Sends each map back in every way.
 #[derive(Clone, Default, Data)]

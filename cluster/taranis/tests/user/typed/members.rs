@@ -175,7 +175,10 @@ fn a_gateway_whose_types_do_not_match_is_refused_before_and_after_an_activation(
             assert_eq!(old.next_number(), None);
             old.poll(Now::read(), |_, _| {}).err()
         });
-        assert!(matches!(error, ClusterError::Codec(_)), "{error}");
+        assert!(
+            matches!(error, ClusterError::OtherVersion { .. }),
+            "{error}"
+        );
     }
     assert_eq!(send(&mut new, Sorted::Deposit(4)), Ok(2));
     let stat = Stat::open(&RegionMapper::of_files_to_read(), &place.shm.join("driver")).unwrap();
@@ -253,7 +256,7 @@ fn each_consumer_reads_only_the_events_of_its_own_types_and_a_replay_names_them(
 
     let old = run("consume-first", "");
     assert!(
-        old.contains("got Deposit(1)\ngot the service rejected"),
+        old.contains("got Deposit(1)\ngot this consumer has the types of version 1"),
         "{old}"
     );
     let cursor = old

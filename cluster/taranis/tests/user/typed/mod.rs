@@ -5,8 +5,11 @@
 )]
 
 mod agreement;
+mod budgets;
 mod changed_types;
 mod compile_errors;
+mod conversations;
+mod conversions;
 mod decode_target;
 mod decoding;
 mod gateway;
@@ -21,17 +24,15 @@ mod rolling;
 mod sizes;
 mod zeros;
 
-use std::{
-    cell::Cell,
-    collections::{HashMap, HashSet},
-    time::Duration,
-};
+use std::{cell::Cell, time::Duration};
 
 use taranis::{
     cluster::{ClusteredService as _, Query, QueryError, Rejection},
     testing::{Failure, FailureKind, ServiceTest, TestCluster},
     typed::{Context, Data, Service, TestClient, Typed, decode, encode, service_test},
 };
+
+use crate::tables::{HashMap, HashSet};
 
 /// Implements a service without queries and events.
 macro_rules! service {

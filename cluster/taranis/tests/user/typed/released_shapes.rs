@@ -11,6 +11,8 @@ mod types {
 
     use taranis::typed::Data;
 
+    use crate::tables::PersistentMap;
+
     macro_rules! types {
         ($($item:item)*) => {$(#[derive(Clone, Data)] $item)*};
     }
@@ -20,7 +22,7 @@ mod types {
             id: (Name, uuid::Uuid, NonZeroU32, Duration, A),
             grid: [[u8; 3]; 2],
             tree: Tree,
-            index: imbl::HashMap<(Id, char), BTreeMap<String, Option<f64>>>,
+            index: PersistentMap<(Id, char), BTreeMap<String, Option<f64>>>,
         }
         pub struct Name(String);
         #[data(transparent)]
@@ -77,7 +79,7 @@ const PAYMENT: &[u8] = b"\x07\x04\x02\x00\x01\x00\x02\x01\x0c\x04\x00\x04\x02\x0
 fn stored<S: Service>(recorded: &[u8]) -> String {
     let service = Typed::<S>::default();
     let typed = types_of(&service, 1).unwrap();
-    typed.compare_with_stored(recorded).to_string()
+    typed.follow_record(recorded).to_string()
 }
 
 fn activated<S: Service>(recorded: &[u8]) -> [Verdict; 2] {
@@ -123,11 +125,11 @@ fn damaged_shapes_are_never_a_panic_and_missing_ones_are_not_checked() {
     let typed = types_of(&service, 1).unwrap();
     for shapes in [PLAIN, SIDE, typed.shapes()] {
         for at in 0..shapes.len() {
-            let cut = typed.compare_with_stored(&shapes[..at]);
+            let cut = typed.follow_record(&shapes[..at]);
             assert!(matches!(cut, Verdict::NotChecked { .. }), "{at}: {cut}");
             for byte in [0, 1, 4, 5, 100] {
                 let damaged = [&shapes[..at], &[byte], &shapes[at + 1..]].concat();
-                _ = typed.compare_with_stored(&damaged);
+                _ = typed.follow_record(&damaged);
                 assert!(!typed.shapes_in_force(0, &damaged).is_empty());
             }
         }

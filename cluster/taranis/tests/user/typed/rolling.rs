@@ -1,4 +1,4 @@
-//! Rolls a cluster of the example `venue` from the last release to this build, while a gateway of that release sends.
+//! Rolls a cluster of the examples `venue` and `exchange` from the last release to this build, while a gateway of that release sends.
 
 use std::{
     env, fs,
@@ -15,13 +15,23 @@ use taranis_runtime::{
 
 use crate::kept::free_members;
 
-/// The programs `taranis` and `venue` of one build.
+/// The program `taranis` and the example of one build.
 struct Build {
     taranis: PathBuf,
-    venue: PathBuf,
+    example: PathBuf,
+}
+
+struct Example {
+    name: &'static str,
+    /// The command of a member.
+    node: &'static str,
+    /// Returns the command of a gateway that sends for about two seconds, from the endpoints and the number of its run.
+    gateway: fn(&str, usize) -> String,
 }
 
 struct Site {
+    example: Example,
+    runs: AtomicUsize,
     disk: FreshDir,
     drivers: FreshDir,
     members: String,
@@ -47,15 +57,16 @@ impl Site {
 
     fn start(&self, build: &Build, id: usize) -> Child {
         let arguments = format!(
-            "first node --log-level info {} --set archive.dir={id}/archive --set cluster.dir={id}/cluster --set cluster.member_id={id} \
+            "{} --log-level info {} --set archive.dir={id}/archive --set cluster.dir={id}/cluster --set cluster.member_id={id} \
              --set cluster.members={} --set process.threading_mode=SHARED \
              --set cluster.log_channel=aeron:udp?term-length=4m --set driver.ipc_term_buffer_length=4m",
+            self.example.node,
             self.driver(id),
             self.members
         );
         let path = self.disk.join(format!("{id}.log"));
         let log = fs::File::options().create(true).append(true).open(path);
-        let mut command = self.command(&build.venue, &arguments);
+        let mut command = self.command(&build.example, &arguments);
         command.stderr(log.unwrap()).spawn().unwrap()
     }
 
@@ -63,11 +74,17 @@ impl Site {
         self.command(&build.taranis, arguments).output().unwrap()
     }
 
-    /// Sends for two seconds. The gateway fails if any request since its first run is lost or repeated.
+    /// Sends for two seconds. The venue's gateway fails if any request since its first run is lost or repeated.
     fn send(&self, build: &Build) {
-        let arguments = format!("gateway {} gateway.id 500 1000 2", self.endpoints);
-        let output = self.command(&build.venue, &arguments).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        let arguments = (self.example.gateway)(&self.endpoints, self.runs.load(SeqCst) + 1);
+        let mut command = self.command(&build.example, &arguments);
+        let output = command
+            .env("AERON_CLUSTER_INGRESS_ENDPOINTS", &self.endpoints)
+            .output()
+            .unwrap();
+        let has_failed_order = String::from_utf8_lossy(&output.stdout).contains("order ");
+        assert!(output.status.success() && !has_failed_order, "{output:?}");
+        self.runs.fetch_add(1, SeqCst);
     }
 
     /// Waits until all members are healthy, and none leaves out a check.
@@ -110,17 +127,45 @@ impl Drop for SetOnDrop<'_> {
 #[test]
 #[ignore = "needs TARANIS_RELEASED_BINARY; `.ci/run full` builds that binary and runs this test"]
 fn a_typed_cluster_rolls_from_the_release_under_the_load_of_its_gateway() {
+    roll(
+        Example {
+            name: "venue",
+            node: "first node",
+            gateway: |endpoints, _| format!("gateway {endpoints} gateway.id 500 1000 2"),
+        },
+        false,
+    );
+}
+
+#[test]
+#[ignore = "needs TARANIS_RELEASED_BINARY; `.ci/run full` builds that binary and runs this test"]
+fn a_gateway_of_the_release_goes_on_through_a_roll_and_a_change_of_its_requests() {
+    roll(
+        Example {
+            name: "exchange",
+            node: "node",
+            gateway: |_, run| format!("gateway gateway.id {}", run * 5_000),
+        },
+        true,
+    );
+}
+
+fn roll(example: Example, activates: bool) {
     let taranis = fs::canonicalize(env::var_os("TARANIS_RELEASED_BINARY").unwrap()).unwrap();
-    let venue = taranis.with_file_name("venue");
-    let released = Build { taranis, venue };
+    let released = Build {
+        example: taranis.with_file_name(example.name),
+        taranis,
+    };
     let tests = env::current_exe().unwrap();
     let built = tests.ancestors().nth(2).unwrap();
     let current = Build {
         taranis: built.join("taranis"),
-        venue: built.join("examples/venue"),
+        example: built.join("examples").join(example.name),
     };
     let (members, endpoints) = free_members();
     let site = Site {
+        example,
+        runs: AtomicUsize::new(0),
         disk: FreshDir::on_disk("typed-rolling"),
         drivers: FreshDir::in_shm("typed-rolling"),
         members,
@@ -129,13 +174,12 @@ fn a_typed_cluster_rolls_from_the_release_under_the_load_of_its_gateway() {
 
     let mut members = [0, 1, 2].map(|id| site.start(&released, id));
     site.await_status(&released, "the released members serve");
-    let (runs, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let (runs, is_over) = (&site.runs, AtomicBool::new(false));
     thread::scope(|scope| {
         let _end = SetOnDrop(&is_over);
         let load = scope.spawn(|| {
             while !is_over.load(SeqCst) {
                 site.send(&released);
-                runs.fetch_add(1, SeqCst);
             }
         });
         let await_a_whole_run = || {
@@ -156,6 +200,14 @@ fn a_typed_cluster_rolls_from_the_release_under_the_load_of_its_gateway() {
                 site.snapshot(&current);
             }
         }
+        if activates {
+            let activate =
+                |id| site.tool(&current, &format!("cluster activate 2 {}", site.driver(id)));
+            until("the activation", || {
+                (0..3).find(|id| activate(*id).status.success())
+            });
+            await_a_whole_run();
+        }
     });
     site.send(&released);
 
@@ -163,6 +215,7 @@ fn a_typed_cluster_rolls_from_the_release_under_the_load_of_its_gateway() {
     members = [0, 1, 2].map(|id| site.start(&current, id));
     site.await_status(&current, "all have restarted");
     site.send(&current);
+    site.send(&released);
     members.iter_mut().for_each(stop);
     for id in 0..3 {
         let log = fs::read_to_string(site.disk.join(format!("{id}.log"))).unwrap();

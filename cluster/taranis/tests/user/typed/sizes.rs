@@ -55,7 +55,7 @@ impl Drop for Chain {
 }
 
 /// A queue that a load sorts.
-#[derive(Clone, Default, Data)]
+#[derive(Clone, PartialEq, Default, Data)]
 #[data(via = imbl::Vector<u32>)]
 struct Sorted(imbl::Vector<u32>);
 
@@ -192,10 +192,7 @@ fn a_field_that_a_snapshot_leaves_out_is_found_at_every_length() {
 fn a_state_that_could_not_be_loaded_fails_its_snapshot_at_every_length() {
     for (mistake, expected) in [
         (Mistake::Excess, "an invalid value"),
-        (
-            Mistake::Unsorted,
-            "`State.sorted[]` differs after it has been encoded",
-        ),
+        (Mistake::Unsorted, "Sorted` differs after its conversion"),
     ] {
         for length in [0, 100_000] {
             let text = snapshot_after(length, mistake).unwrap_err().to_string();

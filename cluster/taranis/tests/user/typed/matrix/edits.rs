@@ -4,7 +4,7 @@
 //! around every type of [the other table](super).
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     fmt::Debug,
     marker::PhantomData,
 };
@@ -15,6 +15,8 @@ use taranis::{
     testing::{Failure, FailureKind, TestCluster},
     typed::{Context, Data, Service, TestClient, Typed, decode, encode, service_test},
 };
+
+use crate::tables::{HashMap, HashSet, PersistentSet};
 use taranis_cluster::service::typed::{Exchange, Verdict, types_of};
 
 use self::Outcome::*;
@@ -27,7 +29,7 @@ enum Outcome {
     Allowed,
     /// The error names this path.
     Named(&'static str),
-    /// No shape shows the edit, but the members differ.
+    /// No shape shows the edit, but the members differ. A snapshot does not load.
     Differs,
 }
 
@@ -71,6 +73,7 @@ types! {
     struct Longer { currency: u16, amount: i64, fee: u8 }
     enum Side { Buy, Sell, #[data(other)] Unknown }
     enum Quote { Bid, Ask, #[data(other)] Unknown }
+    enum Wider<A> { Bid, Ask, Unknown, Cross(A) }
     enum Order<A = u8> { Buy(A), Sell(A) }
     enum Extended<A = u8> { Buy(A), Sell(A), Lend(A) }
     enum Sorted<A = u8> { Sell(A), Buy(A) }
@@ -85,7 +88,7 @@ const fn payment<A>(amount: A) -> Payment<A> {
 
 /// The bytes of these keys have another order than the keys.
 fn entries<M: FromIterator<(u32, u8)>>() -> M {
-    [(255, 1), (256, 2), (7, 3)].into_iter().collect()
+    (240..272).rev().zip(0..).collect()
 }
 
 fn elements<C: FromIterator<u32>>() -> C {
@@ -111,11 +114,14 @@ edits! {
     another_list: elements::<Vec<_>>() => elements::<VecDeque<_>>(), 0, Allowed, Allowed;
     a_persistent_list: elements::<Vec<_>>() => elements::<imbl::Vector<_>>(), 1, Allowed, Allowed;
     another_sorted_map: entries::<BTreeMap<_, _>>() => entries::<imbl::OrdMap<u32, u8>>(), 1, Allowed, Allowed;
-    another_hash_set: elements::<HashSet<_>>() => elements::<imbl::HashSet<u32>>(), 1, Allowed, Allowed;
+    another_hash_set: elements::<HashSet<_>>() => elements::<PersistentSet<u32>>(), 1, Allowed, Allowed;
     another_order: entries::<HashMap<_, _>>() => entries::<BTreeMap<_, _>>(), 1, Differs, Allowed;
+    an_order_for_a_table: entries::<HashMap<_, _>>() => entries::<Vec<_>>(), 0, Differs, Differs;
     no_duplicates: elements::<Vec<_>>() => elements::<BTreeSet<_>>(), 1, Differs, Differs;
     adding_a_last_variant: Order::Sell(5_u8) => Extended::Sell(5_u8), 0, Allowed, Allowed;
     removing_an_unused_last_variant: Extended::Sell(5_u8) => Order::Sell(5_u8), 0, Allowed, Allowed;
+    a_variant_beyond_other: (Side::Sell, 1_u8) => (Wider::<()>::Ask, 1_u8), 0, Allowed, Allowed;
+    fields_beyond_other: (Side::Sell, 1_u8) => (Wider::<u8>::Ask, 1_u8), 0, Named("::Cross`"), Named("::Cross`");
     another_width: payment(-5_i32) => payment(-5_i64), 0, Named(".amount`"), Allowed;
     widening_a_byte: payment(5_u8) => payment(5_u16), 0, Named(".amount`"), Named(".amount`");
     another_sign: payment(5_i64) => payment(5_u64), 0, Named(".amount`"), Named(".amount`");
@@ -153,6 +159,10 @@ fn check<A: Type, B: Type, const DIGEST_VERSION: u16>(
             request(cluster)?;
             cluster.upgrade(Typed::<Keeper<B, DIGEST_VERSION>>::default)
         });
+        let build = match build {
+            Differs if has_snapshot => Named("the snapshot's"),
+            other => other,
+        };
         judge(build, upgraded, FailureKind::MemberStopped);
     }
     let served = run(&|cluster| {
@@ -222,7 +232,7 @@ fn verdicts<T: Data>(recorded: &[u8]) -> [Verdict; 2] {
     let service = Typed::<Taking<T>>::default();
     let typed = types_of(&service, 1).unwrap();
     let [_, client] = typed.compare_with_client(recorded, Exchange::Requests);
-    [typed.compare_with_stored(recorded), client]
+    [typed.follow_record(recorded), client]
 }
 
 fn cross<T: Row>(expected: Expected) {

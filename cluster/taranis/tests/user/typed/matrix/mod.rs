@@ -50,7 +50,7 @@ macro_rules! table {
             negative_zero: NegativeZeros => Sound,
             fixed_hashers: FixedHashers => Sound,
             hash_maps_in_wrappers: Wrapped => Sound,
-            lossy_conversion: Lossy => Refused("`State.values[].it`"),
+            lossy_conversion: Lossy => Refused("Rounded` differs after its conversion"),
             zero_parsed_from_a_string: ParsedZero => Refused("`State.values[].it`"),
             hash_map_stored_as_a_list: Listed => Refused("its digest differs"),
         }

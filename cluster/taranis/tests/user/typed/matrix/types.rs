@@ -1,7 +1,7 @@
 //! The types of the table. Those that work share a struct with their kin, which keeps the build short.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, HashSet, LinkedList, VecDeque},
+    collections::{BTreeMap, BTreeSet, BinaryHeap, LinkedList, VecDeque},
     num::NonZeroU32,
     ops::Range,
     sync::Arc,
@@ -13,6 +13,10 @@ use fastrand::Rng;
 use ordered_float::{NotNan, OrderedFloat};
 use rust_decimal::Decimal;
 use taranis::typed::Data;
+
+use crate::tables::{
+    BrownMap, BrownSet, FxHashMap, FxHashSet, HashMap, HashSet, PersistentMap, PersistentSet,
+};
 
 use super::values::{Value, leaves, one_of, record};
 
@@ -28,11 +32,11 @@ record! {
     }
     Persistent {
         vector: imbl::Vector<f64>, tree_map: imbl::OrdMap<u32, f64>, tree_set: imbl::OrdSet<u32>,
-        map: imbl::HashMap<u32, f64>, set: imbl::HashSet<u32>,
+        map: PersistentMap<u32, f64>, set: PersistentSet<u32>,
     }
     OtherCollections {
         index_map: indexmap::IndexMap<u32, f64>, index_set: indexmap::IndexSet<u32>,
-        map: hashbrown::HashMap<u32, f64>, set: hashbrown::HashSet<u32>, small: smallvec::SmallVec<[f64; 2]>,
+        map: BrownMap<u32, f64>, set: BrownSet<u32>, small: smallvec::SmallVec<[f64; 2]>,
         bytes: bytes::Bytes, mutable: bytes::BytesMut, buffer: serde_bytes::ByteBuf,
     }
     Scalars {
@@ -49,15 +53,15 @@ record! {
     FieldAttributes { #[data(via = Inverted)] inverted: u32, #[data(via = Size)] foreign: Foreign; #[data(skip)] _cache: u32 }
 
     NegativeZeros {
-        it: Fee, optional: Option<Fee>, keys: BTreeMap<Fee, Fee>, set: HashSet<Fee>, map: imbl::HashMap<u32, Fee>,
+        it: Fee, optional: Option<Fee>, keys: BTreeMap<Fee, Fee>, set: HashSet<Fee>, map: PersistentMap<u32, Fee>,
     }
-    FixedHashers { map: rustc_hash::FxHashMap<u32, f64>, set: rustc_hash::FxHashSet<u32> }
+    FixedHashers { map: FxHashMap<u32, f64>, set: FxHashSet<u32> }
     Wrapped { hidden: Hiding, #[data(via = Hiding)] adapted: HashMap<u32, f64> }
     #[data(transparent)]
-    Hiding { inner: imbl::HashMap<u32, f64> }
+    Hiding { inner: PersistentMap<u32, f64> }
     Lossy { it: Rounded }
     ParsedZero { it: Parsed }
-    Listed { #[data(via = Pairs)] it: HashMap<u32, f64> }
+    Listed { #[data(via = Pairs)] it: Opaque }
 }
 
 /// It is often a negative zero.
@@ -81,7 +85,7 @@ impl Value for Fee {
 }
 
 /// A negative zero whose own code reads it from a string, and so loses the sign.
-#[derive(Clone, Debug, Data)]
+#[derive(Clone, Debug, PartialEq, Data)]
 #[data(via = String)]
 pub struct Parsed(Decimal);
 
@@ -93,7 +97,7 @@ impl TryFrom<String> for Parsed {
     }
 }
 
-#[derive(Clone, Debug, Data)]
+#[derive(Clone, Debug, PartialEq, Data)]
 #[data(via = String)]
 pub struct Converted(Vec<char>);
 
@@ -110,11 +114,11 @@ impl Checked {
 }
 
 /// A load rounds it, and a second one changes nothing more.
-#[derive(Clone, Debug, Data)]
+#[derive(Clone, Debug, PartialEq, Data)]
 #[data(via = u32)]
 pub struct Rounded(u32);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Foreign {
     size: u32,
 }
@@ -125,9 +129,19 @@ struct Size(u32);
 #[derive(Data)]
 struct Inverted(u32);
 
+/// The derived code cannot see its hash map.
+#[derive(Clone, PartialEq)]
+pub struct Opaque(std::collections::HashMap<u32, u32>);
+
+impl std::fmt::Debug for Opaque {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        BTreeMap::from_iter(&self.0).fmt(f)
+    }
+}
+
 /// It has the order of a hash map, which differs after a load.
 #[derive(Data)]
-struct Pairs(Vec<(u32, f64)>);
+struct Pairs(Vec<(u32, u32)>);
 
 #[derive(Clone, Debug, Data)]
 pub enum Variant {
@@ -161,10 +175,10 @@ conversions! {
     Size => Foreign: |it| Self { size: it.0 };
     u32 => Inverted: |it| Self(!it);
     Inverted => u32: |it| !it.0;
-    HashMap<u32, f64> => Hiding: |it| Self { inner: it.into_iter().collect() };
-    Hiding => HashMap<u32, f64>: |it| it.inner.into_iter().collect();
-    HashMap<u32, f64> => Pairs: |it| Self(it.into_iter().collect());
-    Pairs => HashMap<u32, f64>: |it| it.0.into_iter().collect();
+    HashMap<u32, f64> => Hiding: |it| Self { inner: it.sorted().map(|it| (*it.0, *it.1)).collect() };
+    Hiding => HashMap<u32, f64>: |it| it.inner.sorted().map(|it| (*it.0, *it.1)).collect();
+    Opaque => Pairs: |it| Self(it.0.into_iter().collect());
+    Pairs => Opaque: |it| Self(it.0.into_iter().collect());
 }
 
 leaves! {
@@ -175,6 +189,7 @@ leaves! {
         Self("x".repeat(length), length)
     };
     Rounded: |rng| Self(rng.u32(..));
+    Opaque: |rng| Self((0..40).map(|key| (key, rng.u32(..))).collect());
     Foreign: |rng| Self { size: u32::random(rng) };
     Variant: |rng| {
         let size = u32::random(rng);

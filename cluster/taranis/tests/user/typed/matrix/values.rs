@@ -1,7 +1,7 @@
 //! Random values of each type, and what they mean. The meaning does not depend on their encoding.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, HashSet, LinkedList, VecDeque},
+    collections::{BTreeMap, BTreeSet, BinaryHeap, LinkedList, VecDeque},
     num::NonZeroU32,
     ops::Range,
     sync::Arc,
@@ -12,9 +12,12 @@ use chrono::{DateTime, FixedOffset, NaiveDate, TimeDelta, Utc};
 use fastrand::Rng;
 use indexmap::{IndexMap, IndexSet};
 use ordered_float::{NotNan, OrderedFloat};
-use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 use taranis::typed::Data;
+
+use crate::tables::{
+    BrownMap, BrownSet, FxHashMap, FxHashSet, HashMap, HashSet, PersistentMap, PersistentSet,
+};
 
 use super::types::Fee;
 
@@ -206,6 +209,32 @@ impl<T: Value + Sync> Value for Arc<T> {
     }
 }
 
+/// What a table's iterator has, without its references.
+trait Entry {
+    fn text(self) -> String;
+}
+
+impl<K: Value> Entry for &K {
+    fn text(self) -> String {
+        K::meaning(self)
+    }
+}
+
+impl<K: Value, V: Value> Entry for (&K, &V) {
+    fn text(self) -> String {
+        Value::meaning(&(self.0.clone(), self.1.clone()))
+    }
+}
+
+macro_rules! entries {
+    (hashed, $it:expr) => {
+        $it.sorted().map(Entry::text)
+    };
+    ($order:ident, $it:expr) => {
+        $it.clone().into_iter().map(|it| Value::meaning(&it))
+    };
+}
+
 /// Implements [`Value`] for collections. Most of a collection's entries are removed again, so that it has more
 /// capacity than it would after a load. `sorted` says that its order has no meaning.
 macro_rules! collections {
@@ -228,7 +257,7 @@ macro_rules! collections {
             }
 
             fn meaning(&self) -> String {
-                let mut entries: Vec<_> = self.clone().into_iter().map(|it| it.meaning()).collect();
+                let mut entries: Vec<_> = entries!($order, self).collect();
                 if stringify!($order) == "sorted" {
                     entries.sort();
                 }
@@ -250,21 +279,21 @@ collections! {
     BinaryHeap<u32>, sorted, |it, _, rng| it.push(u32::random(rng)), it.pop();
     BTreeMap<u32, f64>, ordered, |it, key, rng| it.insert(key, float(rng)), it.remove(&key);
     BTreeSet<u32>, ordered, |it, key, _| it.insert(key), it.remove(&key);
-    HashMap<u32, f64>, sorted, |it, key, rng| it.insert(key, float(rng)), it.remove(&key);
-    HashSet<u32>, sorted, |it, key, _| it.insert(key), it.remove(&key);
+    HashMap<u32, f64>, hashed, |it, key, rng| it.insert(key, float(rng)), it.remove(&key);
+    HashSet<u32>, hashed, |it, key, _| it.insert(key), it.remove(&key);
     imbl::Vector<f64>, ordered, |it, _, rng| it.push_back(float(rng)), it.pop_front();
     imbl::OrdMap<u32, f64>, ordered, |it, key, rng| it.insert(key, float(rng)), it.remove(&key);
     imbl::OrdSet<u32>, ordered, |it, key, _| it.insert(key), it.remove(&key);
-    imbl::HashMap<u32, f64>, sorted, |it, key, rng| it.insert(key, float(rng)), it.remove(&key);
-    imbl::HashSet<u32>, sorted, |it, key, _| it.insert(key), it.remove(&key);
+    PersistentMap<u32, f64>, hashed, |it, key, rng| it.insert(key, float(rng)), it.remove(&key);
+    PersistentSet<u32>, hashed, |it, key, _| it.insert(key), it.remove(&key);
     IndexMap<u32, f64>, ordered, |it, key, rng| it.insert(key, float(rng)), it.swap_remove(&key);
     IndexSet<u32>, ordered, |it, key, _| it.insert(key), it.swap_remove(&key);
-    hashbrown::HashMap<u32, f64>, sorted, |it, key, rng| it.insert(key, float(rng)), it.remove(&key);
-    hashbrown::HashSet<u32>, sorted, |it, key, _| it.insert(key), it.remove(&key);
-    FxHashMap<u32, f64>, sorted, |it, key, rng| it.insert(key, float(rng)), it.remove(&key);
-    FxHashSet<u32>, sorted, |it, key, _| it.insert(key), it.remove(&key);
+    BrownMap<u32, f64>, hashed, |it, key, rng| it.insert(key, float(rng)), it.remove(&key);
+    BrownSet<u32>, hashed, |it, key, _| it.insert(key), it.remove(&key);
+    FxHashMap<u32, f64>, hashed, |it, key, rng| it.insert(key, float(rng)), it.remove(&key);
+    FxHashSet<u32>, hashed, |it, key, _| it.insert(key), it.remove(&key);
     SmallVec<[f64; 2]>, ordered, |it, _, rng| it.push(float(rng)), it.pop();
     BTreeMap<Fee, Fee>, ordered, |it, key, rng| it.insert(Fee::of(key), Fee::random(rng)), it.remove(&Fee::of(key));
-    HashSet<Fee>, sorted, |it, key, _| it.insert(Fee::of(key)), it.remove(&Fee::of(key));
-    imbl::HashMap<u32, Fee>, sorted, |it, key, rng| it.insert(key, Fee::random(rng)), it.remove(&key);
+    HashSet<Fee>, hashed, |it, key, _| it.insert(Fee::of(key)), it.remove(&Fee::of(key));
+    PersistentMap<u32, Fee>, hashed, |it, key, rng| it.insert(key, Fee::random(rng)), it.remove(&key);
 }

@@ -3,10 +3,12 @@
 //! | File | Contents |
 //! |---|---|
 //! | `types` | The types, which have both serde's traits and `Data` |
+//! | `tables` | The same for hash tables |
 //! | `random` | Their seeded values |
 //! | `transcript` | What a release makes of them |
 
 mod random;
+mod tables;
 mod transcript;
 mod types;
 
@@ -34,7 +36,6 @@ fn postcard_and_data_read_each_others_bytes_as_the_same_value() {
     let mut too_deep = 0;
     for seed in 0..SEEDS {
         let (value, inputs) = sample(seed);
-        // Postcard writes hash tables in their own order.
         match decode::<Tree>(&postcard::to_stdvec(&value).unwrap()) {
             Ok(read) => assert_eq!(encode(&read).unwrap(), inputs[0], "seed {seed}"),
             Err(error) => {

@@ -2,7 +2,7 @@
 
 use taranis::{
     cluster::Rejection,
-    typed::{Context, Service, Typed, decode, encode},
+    typed::{Context, Data, Service, Typed, decode, encode},
 };
 use taranis_cluster::{consensus::output::hash, service::typed::types_of};
 
@@ -37,7 +37,9 @@ impl Service for Unit {
 pub fn sample(seed: u64) -> (Tree, Vec<Vec<u8>>) {
     let mut random = Random::new(seed << 32);
     let value: Tree = random.value();
-    let mut inputs = vec![encode(&value).unwrap(); 16];
+    // A value that is too deep to decode has no encoding of ours.
+    let bytes = encode(&value).unwrap_or_else(|_| postcard::to_stdvec(&value).unwrap());
+    let mut inputs = vec![bytes; 16];
     for input in &mut inputs[1..] {
         let at = random.below(input.len() as u64) as usize;
         let byte = [0, 1, 2, 0x7F, 0x80, 0xFF, random.below(256) as u8][random.below(7) as usize];
@@ -51,11 +53,32 @@ pub fn sample(seed: u64) -> (Tree, Vec<Vec<u8>>) {
     (value, inputs)
 }
 
+#[derive(Data)]
+enum Node {
+    Unknown,
+    Primitive(u8),
+    Option(usize),
+    Sequence(usize),
+    Fields(Vec<(Vec<String>, usize)>),
+    Variants(Vec<(Vec<String>, usize)>),
+}
+
+/// Removes the notes that follow the roots, in which format 7 finds no change.
+fn without_open_enums(shapes: &[u8]) -> Vec<u8> {
+    let (nodes, mut roots): (Vec<Node>, Vec<usize>) = decode(shapes).unwrap();
+    let notes = roots.split_off(7);
+    assert!(
+        !notes.is_empty() && notes.chunks(2).all(|it| it[0] == it[1]),
+        "{notes:?}"
+    );
+    encode(&(nodes, roots)).unwrap()
+}
+
 /// Returns the shapes, and then a line for each batch of seeds: its first seed, a hash of its inputs, how many
 /// values and how many damaged copies decode, and a hash of what they decode to.
 pub fn transcript() -> String {
     let service = Typed::<Unit>::default();
-    let shapes = types_of(&service, 1).unwrap().shapes();
+    let shapes = without_open_enums(types_of(&service, 1).unwrap().shapes());
     let line = |bytes: &[u8]| format!("{}\n", bytes.escape_ascii());
     let mut text: String = shapes.chunks(32).map(line).collect();
     for first in (0..SEEDS).step_by(BATCH as usize) {

@@ -1,9 +1,8 @@
 //! The types of the comparison. They must never change, because their transcript in format 7 is kept.
-#![expect(clippy::box_collection, reason = "the nestings are drawn at random")]
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, HashSet, LinkedList, VecDeque},
+    collections::{BTreeMap, BTreeSet, BinaryHeap, LinkedList, VecDeque},
     marker::PhantomData,
     num::NonZeroU32,
     ops::Range,
@@ -18,6 +17,8 @@ use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use taranis::typed::Data;
+
+use super::tables::{BrownMap, BrownSet, HashMap, HashSet, PersistentMap, PersistentSet};
 use uuid::Uuid;
 
 /// The number of the variants of [`Tree`] that do not contain another.
@@ -35,8 +36,8 @@ types! {
         Scalars { flag: bool, letter: char, single: f32, double: f64, text: String, unit: Unit, empty: Empty },
         Texts(Box<str>, Arc<str>, Vec<u8>, Box<[u8]>, [u8; 3], [u16; 2], PhantomData<u8>),
         Buffers(ByteBuf, bytes::Bytes, bytes::BytesMut, smallvec::SmallVec<[u8; 2]>, Uuid),
-        Sets(HashSet<u8>, BTreeSet<i16>, BinaryHeap<Reverse<u8>>, IndexSet<u8>, hashbrown::HashSet<u32>),
-        PersistentSets(imbl::HashSet<u16>, imbl::OrdSet<Decimal>, Vec<()>),
+        Sets(HashSet<u8>, BTreeSet<i16>, BinaryHeap<Reverse<u8>>, IndexSet<u8>, BrownSet<u32>),
+        PersistentSets(PersistentSet<u16>, imbl::OrdSet<Decimal>, Vec<()>),
         Validated(Decimal, NonZeroU32, OrderedFloat<f32>, NotNan<f64>, Duration, Side),
         Chrono(DateTime<Utc>, DateTime<FixedOffset>, NaiveDate, NaiveTime, NaiveDateTime, TimeDelta),
         Dates(time::Date, time::Time, time::UtcOffset, time::Duration),
@@ -61,9 +62,9 @@ types! {
         Map(HashMap<u8, Tree>),
         OrdMap(BTreeMap<String, Tree>),
         IndexMap(IndexMap<u8, Tree>),
-        OtherMap(hashbrown::HashMap<i32, Tree>),
+        OtherMap(BrownMap<i32, Tree>),
         PersistentVector(imbl::Vector<Tree>),
-        PersistentMap(imbl::HashMap<char, Tree>),
+        PersistentMap(PersistentMap<char, Tree>),
         PersistentOrdMap(imbl::OrdMap<u8, Tree>),
     }
 
@@ -79,6 +80,7 @@ types! {
     pub enum Side { Buy, Sell, #[serde(other)] #[data(other)] Unknown }
     #[serde(try_from = "Named<u8>", into = "Named<u8>")]
     #[data(via = Named<u8>)]
+    #[derive(PartialEq)]
     pub struct Converted(u32, u8);
     pub struct Skipping(u8, #[serde(skip)] #[data(skip)] PhantomData<u8>);
 
