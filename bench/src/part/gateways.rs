@@ -4,7 +4,7 @@
 use taranis::typed::{Context, Data, Service, Typed};
 use taranis_cluster::{
     cli::echo::Echo,
-    client::{ClientEvent, ClusterClient, ClusterContext, Consumer, Cursor, QueryOptions},
+    client::{ClientEvent, ClusterClient, ClusterContext, Consumer, Cursor, QueryOptions, typed},
     service::{
         ClientSession, Cluster, ClusteredService, Query, QueryError, Rejection, ServiceError,
         Snapshot, SnapshotReader, SnapshotWriter,
@@ -13,6 +13,7 @@ use taranis_cluster::{
 use taranis_runtime::clock::Now;
 use taranis_transport::client::Aeron;
 
+use super::orders::{self, Orders};
 use crate::error::BenchError;
 
 /// The offset of the byte that says what the service does with a message. Other values than these
@@ -42,7 +43,7 @@ pub(super) fn typed_request() -> [u8; 32] {
 
 /// [`Echo`], which also queues, publishes or decodes the messages that ask for it.
 #[derive(Default)]
-pub(super) struct MarkedEcho(Typed<TypedEcho>);
+pub(super) struct MarkedEcho(Typed<TypedEcho>, Orders);
 
 #[derive(Clone, Default, Data)]
 struct TypedEcho;
@@ -71,8 +72,12 @@ impl ClusteredService for MarkedEcho {
         timestamp: i64,
         message: &[u8],
     ) -> Result<(), ServiceError> {
-        let Some(kind) = message.get(KIND_AT).filter(|kind| *kind & MARK == MARK) else {
-            return Echo.on_session_message(cluster, session, timestamp, message);
+        let kind = match (message.get(KIND_AT), session) {
+            (Some(&kind @ MARK..), _) => kind,
+            (Some(&kind @ orders::BYTES..=orders::NOTIFIED), Some(session)) => {
+                return self.1.on_message(cluster, session, kind, message);
+            }
+            _ => return Echo.on_session_message(cluster, session, timestamp, message),
         };
         if let Some(session) = session.filter(|_| kind & SEND != 0) {
             session.send(cluster, message)?;
@@ -139,6 +144,8 @@ pub(super) struct Gateways {
     is_consumed: bool,
     is_ready: bool,
     message: Vec<u8>,
+    /// What is sent behind the beginning of each message, in place of its rest.
+    order: Option<Vec<u8>>,
 }
 
 impl Gateways {
@@ -146,6 +153,10 @@ impl Gateways {
         let (kind, counts) = match case {
             "window" => (0, (0, 0)),
             "typed" => (MARK | TYPED, (0, 0)),
+            "order-bytes" => (orders::BYTES, (0, 0)),
+            "order" => (orders::TYPED, (0, 0)),
+            "order-responded" => (orders::RESPONDED, (0, 0)),
+            "order-notified" => (orders::NOTIFIED, (0, 0)),
             "send" | "slow-client" | "untyped" => (MARK | SEND, (0, 0)),
             "publish" | "catch-up" => (MARK | ECHO | PUBLISH, (0, 0)),
             "consumer" => (MARK | PUBLISH, (1, 1)),
@@ -153,8 +164,12 @@ impl Gateways {
             _ => return Err(BenchError::Settings(format!("unknown case {case:?}"))),
         };
         let mut sender = client(&context, 0, false)?;
-        if matches!(case, "window" | "typed" | "untyped") {
+        let is_order = case.starts_with("order");
+        if is_order || matches!(case, "window" | "typed" | "untyped") {
             sender = sender.with_window(WINDOW);
+        }
+        if is_order {
+            typed::declare_gateway(&mut sender, 1);
         }
         sender.begin_query(QueryOptions::default(), END, Now::read());
         Ok(Self {
@@ -171,6 +186,7 @@ impl Gateways {
             is_consumed: case == "consumer",
             is_ready: false,
             message: Vec::new(),
+            order: is_order.then(orders::order),
             context,
         })
     }
@@ -207,6 +223,10 @@ impl Gateways {
             message.clone_into(&mut self.message);
             self.message.resize(message.len().max(KIND_AT + 1), 0);
             self.message[KIND_AT] = self.kind;
+            if let Some(order) = &self.order {
+                self.message.truncate(KIND_AT + 1);
+                self.message.extend(&order[KIND_AT + 1..]);
+            }
             offered = &self.message;
         }
         let is_taken = self.sender.offer(offered, now).is_ok();
@@ -227,7 +247,9 @@ impl Gateways {
     ) -> Result<usize, BenchError> {
         let mut work = 0;
         self.sender.poll(aeron, now, |event| {
-            if let ClientEvent::Message { payload, .. } = event {
+            if let ClientEvent::Message { payload, .. } = event
+                && (self.order.is_none() || payload.get(KIND_AT) == Some(&self.kind))
+            {
                 take(payload);
                 work += 1;
             }

@@ -23,6 +23,7 @@ mod invoked;
 mod long_link;
 mod members;
 mod node_cycles;
+mod orders;
 pub(crate) mod ports;
 pub(crate) mod production;
 mod reads;

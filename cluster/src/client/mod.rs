@@ -45,8 +45,6 @@ mod pending_ingress;
 mod poll_outcome;
 mod protection;
 mod queries;
-pub(crate) mod reasons;
-mod replies;
 mod session;
 mod shutdown;
 mod texts;

@@ -7,8 +7,8 @@ use taranis_transport::log::{Action, Fragment};
 use super::{
     admin::AdminResponse,
     egress::Egress,
-    replies::Replies,
     session::{SessionInfo, numbering::Numbering, unconfirmed::Unconfirmed},
+    typed::replies::Replies,
 };
 use crate::consensus::codecs::{
     EgressMessage, EventCode,
@@ -120,8 +120,7 @@ impl PollOutcome {
                     (Ok(it), Some(replies))
                         if it.cluster_session_id == known.cluster_session_id =>
                     {
-                        replies.follow(known.cluster_session_id, known.leadership_term_id);
-                        replies.on_notification(&it);
+                        replies.on_notification(&it, known.leadership_term_id);
                     }
                     (decoded, _) => self.malformed = decoded.err().or(self.malformed),
                 }
@@ -205,8 +204,15 @@ fn on_pack(
     tag.count = header.first;
     while let Some(item) = items.next() {
         let Some((step, payload)) = item.split_first() else {
-            let stamp = items.next().and_then(|it| it.try_into().ok());
-            timestamp = stamp.map_or(0, i64::from_le_bytes);
+            let item = items.next().unwrap_or_default();
+            match (
+                Notification::unpack(&header, tag.service_id, item),
+                &mut replies,
+            ) {
+                (Some(it), Some(replies)) => replies.on_notification(&it, known.leadership_term_id),
+                (Some(_), None) => {}
+                (None, _) => timestamp = item.try_into().map_or(0, i64::from_le_bytes),
+            }
             continue;
         };
         tag.count = tag.count.wrapping_add((*step).into());

@@ -1,7 +1,9 @@
 //! The messages that record the types of a typed service (09 §19.4 Y 7). Aeron's members and services
 //! ignore them (08 §1.1).
 
+use super::codecs::pack::PackHeader;
 use taranis_runtime::sbe;
+use taranis_runtime::sbe::Message as _;
 
 use super::codecs::CLUSTER;
 
@@ -68,6 +70,46 @@ sbe::messages! {
         types_version: u16,
         ;
         bytes: &'a [u8],
+    }
+}
+
+impl<'a> Notification<'a> {
+    /// Returns what precedes the bytes.
+    #[inline]
+    pub(crate) fn head(&self) -> [u8; 40] {
+        let mut head = [0; 40];
+        (Self {
+            bytes: &[],
+            ..*self
+        }
+        .encode(&mut head))
+        .expect("its head has this length");
+        head[36..].copy_from_slice(&(self.bytes.len() as u32).to_le_bytes());
+        head
+    }
+
+    /// Returns what precedes the bytes in a pack of responses.
+    #[inline]
+    pub(crate) fn packed_head(&self) -> [u8; 10] {
+        let mut head = [0; 10];
+        head[..8].copy_from_slice(&self.log_position.to_le_bytes());
+        head[8..].copy_from_slice(&self.types_version.to_le_bytes());
+        head
+    }
+
+    /// Reads an item of a service's pack. Returns `None` for a stamp, which is shorter.
+    #[inline]
+    pub(crate) fn unpack(pack: &PackHeader, service_id: i32, item: &'a [u8]) -> Option<Self> {
+        let (position, rest) = item.split_first_chunk()?;
+        let (version, bytes) = rest.split_first_chunk()?;
+        Some(Self {
+            leadership_term_id: pack.leadership_term_id,
+            cluster_session_id: pack.cluster_session_id,
+            log_position: i64::from_le_bytes(*position),
+            service_id: service_id as u16,
+            types_version: u16::from_le_bytes(*version),
+            bytes,
+        })
     }
 }
 

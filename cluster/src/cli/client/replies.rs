@@ -3,7 +3,7 @@
 use taranis_runtime::clock::Now;
 
 use crate::{
-    client::{ClusterError, ClusterSession, Egress, reasons::REJECTED},
+    client::{ClusterError, ClusterSession, Egress, typed::reasons::REJECTED},
     consensus::{codecs::EventCode, dropped},
 };
 

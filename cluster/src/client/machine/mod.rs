@@ -24,8 +24,8 @@ use super::{
     egress::Egress,
     error::ClusterError,
     event::Reconnection,
-    replies::Replies,
     session::{ClusterSession, numbering::Numbering, unconfirmed::Unconfirmed},
+    typed::replies::Replies,
 };
 use crate::{
     archive_ops::login::Credentials,

@@ -15,8 +15,8 @@ use crate::{
         egress::Egress,
         error::ClusterError,
         poll_outcome::Origin,
-        reasons,
         session::{ClusterSession, numbering::Numbering, transfer::FINAL_NOTICE_TIMEOUT_NS},
+        typed::reasons,
     },
     consensus::{
         codecs::{EventCode, callers::AnswerKind},

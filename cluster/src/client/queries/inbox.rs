@@ -83,7 +83,7 @@ impl Inbox {
                 AnswerCode::Unsupported => {
                     Err(ClusterError::QueriesUnsupported { detail: detail() })
                 }
-                AnswerCode::Rejected => Err(crate::client::reasons::of_query(detail())),
+                AnswerCode::Rejected => Err(crate::client::typed::reasons::of_query(detail())),
                 AnswerCode::Undeliverable => Err(ClusterError::Unanswerable { detail: detail() }),
             };
             return Some((id, outcome));

@@ -108,7 +108,7 @@ pub struct ClusterSession {
     /// Set once the client has the cluster count its messages.
     pub(super) numbering: Option<Box<Numbering>>,
     /// Set for a typed client. It passes from each session to the next.
-    pub(super) replies: Option<Box<super::replies::Replies>>,
+    pub(super) replies: Option<Box<super::typed::replies::Replies>>,
     /// The supplier that opened this session, with which a client opens the next one.
     pub(super) credentials: Unshared<Option<Box<dyn CredentialsSupplier>>>,
 }

@@ -12,7 +12,7 @@ use super::{
     window::Window,
 };
 use crate::{
-    client::{egress::Egress, error::ClusterError, poll_outcome::Origin, replies::Replies},
+    client::{egress::Egress, error::ClusterError, poll_outcome::Origin, typed::replies::Replies},
     consensus::{
         codecs::{
             callers::{

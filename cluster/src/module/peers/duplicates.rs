@@ -38,7 +38,7 @@ impl Senders {
 
     /// Returns whether no member that is heard runs a release without principals of keys.
     #[inline]
-    pub(crate) fn all_name_keys(&self) -> bool {
+    pub(super) fn all_name_keys(&self) -> bool {
         self.0.iter().all(|it| it.names_keys)
     }
 

@@ -66,7 +66,7 @@ pub(crate) struct Peers {
     /// id.
     framed: Vec<u8>,
     identity: IdentityFilter,
-    pub(crate) senders: Senders,
+    senders: Senders,
 }
 
 #[derive(Debug)]
@@ -252,6 +252,11 @@ impl Peers {
         self.peers.iter().any(|peer| {
             peer.id == member && matches!(&peer.link, Link::Added(it) if it.is_connected())
         })
+    }
+
+    /// Returns whether all members that have been heard name the keys of sessions.
+    pub(crate) fn all_name_keys(&self) -> bool {
+        self.senders.all_name_keys()
     }
 
     /// Returns the least term length of the streams to the other nodes, or 0 if there is none.

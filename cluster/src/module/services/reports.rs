@@ -20,7 +20,7 @@ pub(crate) struct ServiceReports {
     checkpoints: VecDeque<Checkpoint>,
     /// By service id. It is `None` for a container of Aeron.
     versions: Vec<Option<Supported>>,
-    pub(crate) has_typed_service: bool,
+    has_typed_service: bool,
     /// By service id.
     output_ends: Vec<Option<OutputEnd>>,
 }
@@ -34,6 +34,10 @@ impl ServiceReports {
             has_typed_service: false,
             output_ends: vec![None; service_count],
         }
+    }
+
+    pub(crate) const fn has_typed_service(&self) -> bool {
+        self.has_typed_service
     }
 
     pub(super) fn on_digest(&mut self, digest: ServiceDigest) {

@@ -163,7 +163,7 @@ impl Feeds {
         let (position, source) = match request {
             Some(Ok(request)) => (request.position, Source::Unknown(Some(request.hash))),
             Some(Err(malformed)) => rejected(malformed.to_string()),
-            None => rejected(crate::client::reasons::MAY_NOT_CONSUME.to_owned()),
+            None => rejected(crate::client::typed::reasons::MAY_NOT_CONSUME.to_owned()),
         };
         self.feeds.retain(|feed| !is_its(feed));
         self.feeds.push(Feed {

@@ -9,13 +9,13 @@ use crate::consensus::{
         SessionMessageHeader,
         pack::{PackBuffer, PackHeader},
     },
-    types::is_stamp,
+    types::{Notification, is_stamp},
 };
 
 /// The payload of a frame with the default MTU, for an egress that is still being added.
 const DEFAULT_PAYLOAD_MAX: usize = 1_376;
 
-/// At least the room for a change of the stamp.
+/// At least the room for a change of the stamp, or for the head of a notification.
 const STAMP_LENGTH: usize = 16;
 
 /// The responses that wait for the end of a poll of the log.
@@ -31,7 +31,7 @@ pub(super) struct Responses {
     /// The timestamp or the stamp of that response.
     timestamp: i64,
     /// Each item is a response behind one byte, which says by how much its request's number exceeds the last one.
-    /// An empty item says that the next one is the stamp of those that follow.
+    /// An empty item says that the next one is the stamp of those that follow, or a notification if it is longer.
     items: PackBuffer,
 }
 
@@ -66,6 +66,29 @@ impl Responses {
         }
         *last = self.number;
         self.items.push(&[step], response);
+        true
+    }
+
+    /// Adds a notification, if there is room.
+    #[inline]
+    pub(super) fn push_notification(&mut self, it: &Notification<'_>) -> bool {
+        if !(self.items).has_room(
+            it.bytes.len().saturating_add(STAMP_LENGTH),
+            self.payload_max,
+        ) {
+            return false;
+        }
+        self.open.get_or_insert_with(|| {
+            let header = PackHeader {
+                leadership_term_id: it.leadership_term_id,
+                cluster_session_id: it.cluster_session_id,
+                timestamp: self.timestamp,
+                first: self.number,
+            };
+            (header, self.number)
+        });
+        self.items.push(&[], &[]);
+        self.items.push(&it.packed_head(), it.bytes);
         true
     }
 

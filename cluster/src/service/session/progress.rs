@@ -7,7 +7,7 @@ use taranis_runtime::sbe::Message as _;
 
 use super::{queue::Sending, rejection_event, table::Sessions};
 use crate::{
-    client::reasons::REJECTED,
+    client::typed::reasons::REJECTED,
     consensus::{
         codecs::{
             SessionMessageHeader,

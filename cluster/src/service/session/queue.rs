@@ -16,6 +16,7 @@ use crate::{
         codecs::{SessionMessageHeader, callers::ResponseTag},
         exactly_once::KeptOutcomes,
         message_queue::MessageQueue,
+        types::Notification,
     },
     service::{
         error::ContainerError, module::ModuleProxy, output::OutputSettings, state::Standing,
@@ -426,6 +427,39 @@ impl Sessions {
             }
         }
         self.send_or_keep(id, &[&header.encoded(), response], sending);
+    }
+
+    /// Sends, queues or packs a notification, if the session has declared a version (09 §19.4 Y 17).
+    #[inline]
+    pub(in crate::service) fn notify(
+        &mut self,
+        id: i64,
+        types_version: u16,
+        bytes: &[u8],
+        sending: &mut Sending<'_>,
+    ) {
+        let Some((session, declared)) = self.get(id).and_then(|it| Some((it, it.types_version?)))
+        else {
+            return;
+        };
+        let standing = sending.standing;
+        let is_readable = declared >= standing.events_version || types_version <= declared;
+        let notification = Notification {
+            leadership_term_id: standing.leadership_term_id,
+            cluster_session_id: id,
+            log_position: standing.log_position,
+            service_id: sending.service_id as u16,
+            types_version: if is_readable { types_version } else { 0 },
+            bytes: if is_readable { bytes } else { &[] },
+        };
+        let is_packed = session.wants_stamps && self.responses.session_id() == Some(id);
+        if is_packed && self.responses.push_notification(&notification) {
+            return;
+        }
+        self.send_pack(id, sending);
+        if !is_packed || !self.responses.push_notification(&notification) {
+            self.send_or_keep(id, &[&notification.head(), notification.bytes], sending);
+        }
     }
 
     /// Sends a response, or packs it while the egress has room. Returns `None` if the session is closed.

@@ -2,7 +2,6 @@
 //! sessions and the outgoing publications.
 
 mod advance;
-mod notifications;
 pub(super) mod rejection;
 mod views;
 
@@ -388,6 +387,17 @@ impl ServiceState {
             let header = self.header(session_id);
             let (sessions, mut sending, _) = self.sending();
             sessions.respond(&header, message, &mut sending);
+        }
+    }
+
+    /// Counts a notification in the digest, and sends or queues it. Unlike a response, it is not kept.
+    #[inline]
+    pub(super) fn notify(&mut self, session_id: i64, types_version: u16, bytes: &[u8]) {
+        let to = Destination::Notified(session_id);
+        self.answers.on_offer(self.standing.log_position, to, bytes);
+        if self.has_clients {
+            let (sessions, mut sending, _) = self.sending();
+            sessions.notify(session_id, types_version, bytes, &mut sending);
         }
     }
 

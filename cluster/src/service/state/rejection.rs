@@ -9,7 +9,7 @@ use crate::service::{
     session::{ClientSession, rejection_event},
     state::{CallbackFailure, ServiceState},
 };
-use crate::{client::reasons::REJECTED, consensus::codecs::callers::AnswerKind};
+use crate::{client::typed::reasons::REJECTED, consensus::codecs::callers::AnswerKind};
 
 /// The least time between two rejections in the log, which a client could otherwise fill.
 const RECORD_INTERVAL_NS: i64 = 10_000_000_000;

@@ -6,7 +6,7 @@ use taranis_transport::client::Refused;
 
 use super::{Exchange, Job, Work};
 use crate::{
-    client::reasons::{REJECTED, is_reserved},
+    client::typed::reasons::{REJECTED, is_reserved},
     service::{ClientSession, Cluster, NotSent, Query, Rejection},
 };
 

@@ -116,9 +116,9 @@ pub trait TypedService {
         Conversions::default()
     }
 
-    /// Returns whether there is a conversion for these messages between the version `declared` and these types.
-    fn converts(&self, _declared: u16, _exchange: Exchange) -> bool {
-        false
+    /// Returns the first version after `declared` that has a conversion for these messages.
+    fn first_converting(&self, _declared: u16, _exchange: Exchange) -> Option<u16> {
+        None
     }
 
     /// Takes the budgets from the `recorded` shapes, with which data was written, and compares the types with those.

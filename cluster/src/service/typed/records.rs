@@ -12,7 +12,7 @@ use super::{
     Conversions, Exchange, TypedService, Verdict, conversions::RecordedConversions, types_of,
 };
 use crate::{
-    client::reasons::{OTHER_EVENTS, OTHER_TYPES},
+    client::typed::reasons::{OTHER_EVENTS, OTHER_TYPES},
     consensus::{
         output::Cursor,
         types::{ExactCoding, TypeChange, TypeShapes, TypesPart},
@@ -248,13 +248,13 @@ impl TypeRecords {
             };
             let mut verdicts = new.compare_with_client(&old, exchange);
             // The same bytes may have another meaning now.
-            if self
+            let first_converting = new.first_converting(previous, exchange);
+            let is_converted = self
                 .conversions
                 .in_force
                 .of(Some(previous), exchange)
-                .is_some()
-                && new.converts(previous, exchange)
-            {
+                .is_some();
+            if first_converting.is_some() && (is_converted || exchange == Exchange::Events) {
                 for verdict in verdicts.iter_mut().filter(|it| it.difference().is_none()) {
                     *verdict = Verdict::Different {
                         path: format!("{exchange:?}"),
@@ -263,6 +263,14 @@ impl TypeRecords {
                 }
             }
             let [first, verdict] = verdicts;
+            // The earlier events are also not those of a version that the activation skips.
+            if let Some(version) = first_converting.filter(|it| *it < new.types_version())
+                && let Some(change) = change(&verdict).filter(Change::is_of_events)
+            {
+                let skipped = Change { version, ..change };
+                self.changes.push(skipped.clone());
+                revised.push(skipped);
+            }
             self.changes.extend(change(&first));
             revised.extend(change(&verdict));
             verdict

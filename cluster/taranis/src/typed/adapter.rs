@@ -17,9 +17,9 @@ use super::{
     data::{Encoder, Form},
     service::{Service, last_version},
     snapshot,
-    steps::{Step, Steps},
     types::{CURRENT, Root},
     upgrade::assert_follows,
+    upgrade::{Step, Steps},
 };
 use crate::cluster::{
     ClientSession, CloseReason, Cluster, ClusteredService, NewLeadershipTermEvent, Query,
@@ -202,7 +202,9 @@ impl<S: Service> ClusteredService for Typed<S> {
         );
         let (current, coding) = (&self.current, coding(cluster));
         let version = session.and_then(|it| converted_version(cluster, it, Exchange::Requests));
-        let request = match version.filter(|it| current.converts(*it, Exchange::Requests)) {
+        let request = match version
+            .filter(|it| current.first_converting(*it, Exchange::Requests).is_some())
+        {
             None => current.request(message, coding),
             Some(it) => {
                 (current

@@ -111,11 +111,6 @@ impl Agreement {
         self.conflict_state
     }
 
-    /// Returns the version of the types of the service that has matched.
-    pub(super) fn service_version(&self) -> Option<u16> {
-        Some(self.matched?.version)
-    }
-
     /// Decodes a notification, unless it is from another service. The members judge the events of later versions.
     #[inline]
     pub(super) fn notification<E: Data>(
@@ -346,10 +341,14 @@ impl ServiceTypes {
     /// Fails if the client's types differ.
     pub(super) fn compare(&self, types: &Types, exchange: Exchange) -> Result<Verdict, CodecError> {
         let verdict = types.compare_with_service(&self.shapes, exchange);
-        let Some(conflict) = verdict.difference() else {
+        let (own, active, since) = (types.version, self.version, types.since[exchange as usize]);
+        let converted = || format!("version {since} converts the {}", exchange.messages());
+        let Some(conflict) = verdict
+            .difference()
+            .or_else(|| (active < since).then(converted))
+        else {
             return Ok(verdict);
         };
-        let (own, active) = (types.version, self.version);
         let state = if own > active {
             ", which is not active"
         } else {

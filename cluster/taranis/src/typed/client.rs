@@ -57,7 +57,7 @@ impl<S: Service> Client<S> {
         Ok(Self {
             connection: ClusterConnection::open_with(client)?,
             buffer: Vec::new(),
-            types: Types::of::<S>(),
+            types: Types::of_client::<S>(),
             requests: Agreement::new(Exchange::Requests),
             queries: QueryAgreements::default(),
             notifications: VecDeque::new(),

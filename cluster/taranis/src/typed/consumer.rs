@@ -13,9 +13,9 @@ use taranis_cluster::{
 
 use super::{
     agreement::{Agreement, RETRY_NS},
-    reading::Reading,
     service::{Service, last_version},
     state::{ClientState, Trouble},
+    upgrade::Reading,
 };
 use crate::{
     Now,
@@ -246,15 +246,6 @@ impl<S: Service> Consumer<S> {
                 return Err((self.agreement.conflict_state(), error));
             }
             Err(error) => return Err(classified(error)),
-        }
-        if self
-            .agreement
-            .service_version()
-            .is_some_and(|it| self.reading.is_ahead_of(it))
-            && self.reading.go_back()
-        {
-            self.declare(now);
-            return Ok(());
         }
         let mut undecoded = None;
         let polled = consumer.poll(&self.aeron, now, |bytes, cursor| {

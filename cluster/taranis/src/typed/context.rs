@@ -7,7 +7,7 @@ use taranis_cluster::service::typed::{Exchange, converted_version, notify};
 use super::{
     Service,
     data::{Encoder, Form},
-    steps::Steps,
+    upgrade::Steps,
 };
 use crate::cluster::{ClientSession, Cluster, ClusterTimeUnit, Cursor, NotSent, Rejection, Role};
 

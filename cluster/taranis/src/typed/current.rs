@@ -10,8 +10,8 @@ use super::{
     CodecError, digest,
     service::{Service, last_version},
     shape::{Budget, Tolerance},
-    steps::Steps,
     types::{CURRENT, Root, Types},
+    upgrade::Steps,
 };
 
 pub(super) struct Current<S> {
@@ -76,8 +76,8 @@ impl<S: Service> TypedService for Current<S> {
         self.steps.conversions()
     }
 
-    fn converts(&self, declared: u16, exchange: Exchange) -> bool {
-        self.steps.convert(declared, S::VERSION, exchange)
+    fn first_converting(&self, declared: u16, exchange: Exchange) -> Option<u16> {
+        self.steps.first_converting(declared, exchange)
     }
 
     fn follow_record(&self, recorded: &[u8]) -> Verdict {

@@ -124,7 +124,7 @@ impl<S: Service> Gateway<S> {
         Self {
             client: Some(client.with_window(window)),
             window: window.max(1),
-            types: Types::of::<S>(),
+            types: Types::of_client::<S>(),
             agreement: Agreement::new(Exchange::Requests),
             flight: Flight::new(),
             queries: Queries::new(),

@@ -15,7 +15,7 @@
 //! |---|---|
 //! | `service`, `context` | The trait that an application implements, and what its functions can do |
 //! | `adapter`, `current` | [`Typed`] with its chain of versions, and one version |
-//! | `upgrade`, `steps`, `reading` | The conversions between versions, and a consumer's way through them |
+//! | `upgrade/` | The conversions between versions, and a consumer's way through them |
 //! | `data/`, `codec` | Encoding, decoding and hashing, with the same result on all members |
 //! | `types`, `shape/` | The shapes of the types, and their comparison |
 //! | `snapshot`, `digest`, `stack` | Saving and hashing the state, also a deep one |
@@ -39,14 +39,12 @@ mod flight;
 mod gateway;
 mod id_file;
 mod queries;
-mod reading;
 mod received;
 mod service;
 mod shape;
 mod snapshot;
 mod stack;
 mod state;
-mod steps;
 mod testing;
 mod types;
 mod upgrade;

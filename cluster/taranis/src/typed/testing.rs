@@ -86,7 +86,7 @@ impl<S: Service> TestClient<S> {
             Err(failure) if failure.kind() != FailureKind::Client => return Err(failure),
             Err(_) => Err("the service takes bytes, or has not answered".to_owned()),
         };
-        let types = Types::of::<S>();
+        let types = Types::of_client::<S>();
         let verdict =
             service.map_or_else(|why| Ok(unanswered(why)), |it| it.compare(&types, exchange));
         log(

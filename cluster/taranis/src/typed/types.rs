@@ -47,6 +47,8 @@ const CONNECTED: [&str; 2] = ["the client", "the service"];
 /// The types of one version.
 pub(super) struct Types {
     pub(super) version: u16,
+    /// By [`Exchange`], the oldest version in which a client's messages have their present meaning.
+    pub(super) since: [u16; 3],
     /// Whether the state's type bounds its depth.
     pub(super) is_state_shallow: bool,
     /// Whether each root is decoded on the large stack.
@@ -73,6 +75,7 @@ impl Types {
             |root: usize| !shapes.is_shallow(root) || shapes.budget(root).heaviest > LIGHT_MAX;
         Self {
             version: S::VERSION,
+            since: [0; 3],
             is_state_shallow: shapes.is_shallow(Root::State as usize),
             is_heavy: ROOTS.map(|it| it != Root::State && is_heavy(it as usize)),
             budgets: [Root::Request, Root::Query].map(|it| shapes.budget(it as usize)),
@@ -80,6 +83,10 @@ impl Types {
             encoded: shapes.to_bytes(),
             shapes,
         }
+    }
+
+    pub(super) fn of_client<S: Service>() -> Self {
+        S::upgrade().steps.dated(Self::of::<S>())
     }
 
     /// Returns the budget of requests that follows from the `recorded` shapes.

@@ -145,7 +145,7 @@ impl Component for ClientIngress {
             log.allowance = self.throttle.allowance(progress, log.messages, slowest);
             log.may_pack = needs.log.format().has_packs && needs.members.roster().is_some();
         }
-        sessions.names_keys = needs.peers.senders.all_name_keys();
+        sessions.names_keys = needs.peers.all_name_keys();
         let polled = sessions.poll_ingress(ingress, role, time);
         // An authorised client requests a snapshot as an operator would.
         for request in sessions.take_snapshot_requests() {

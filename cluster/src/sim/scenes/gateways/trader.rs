@@ -130,7 +130,8 @@ impl Trader {
                         tell(Heard::Response(u64::from_le_bytes(*number)));
                     }
                     ClientEvent::Session { detail, .. } => {
-                        if let Some(reason) = detail.strip_prefix(crate::client::reasons::REJECTED)
+                        if let Some(reason) =
+                            detail.strip_prefix(crate::client::typed::reasons::REJECTED)
                         {
                             tell(Heard::Rejection(reason.parse().unwrap_or(0)));
                         }

@@ -201,8 +201,8 @@ fn careless(mut link: Link, done: Shared) -> impl Agent {
             match client.poll(&link.aeron, now, |_| {}) {
                 Ok(None) => return WorkStatus::Worked(0),
                 Ok(Some(_)) => assert!(!is_short()),
-                Err(ClusterError::Unanswerable { detail }) if is_short() => {
-                    assert!(detail.ends_with("a request has 8 bytes"), "{detail}");
+                Err(ClusterError::Rejected { reason }) if is_short() => {
+                    assert_eq!(reason, "a request has 8 bytes");
                 }
                 Err(error) => panic!("{error}"),
             }

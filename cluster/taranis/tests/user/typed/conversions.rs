@@ -241,6 +241,27 @@ fn what_has_no_conversion_is_refused_as_another_version() -> Result<(), Failure>
 }
 
 #[test]
+fn a_client_takes_no_equal_bytes_of_another_meaning_for_its_own() -> Result<(), Failure> {
+    service_test(Typed::<Texts>::default).run(|cluster| {
+        TestClient::<Euros>::connect(cluster)?.request(cluster, &5)?;
+        let early = TestClient::<Cents>::connect(cluster)?;
+        for refused in [early.request(cluster, &1), early.query(cluster, &1)] {
+            let refused = refused.unwrap_err().to_string();
+            assert!(refused.contains("version 2 converts the"), "{refused}");
+        }
+        cluster.activate(3)?;
+        let client = TestClient::<Cents>::connect(cluster)?;
+        assert_eq!(client.request(cluster, &7)?, 507);
+        let skipped = start_consumer::<Cents>(cluster, 9);
+        assert!(matches!(
+            await_events(cluster, &skipped, 2)?[..],
+            [Ok(500), Err(ClusterError::OtherVersion { .. })]
+        ));
+        Ok(())
+    })
+}
+
+#[test]
 fn a_build_without_the_recorded_conversions_stops() {
     for has_snapshot in [false, true] {
         let failure = service_test(Typed::<OnlyRequests>::default).run(|cluster| {

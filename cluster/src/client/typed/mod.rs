@@ -1,10 +1,13 @@
 //! What the typed clients of the crate `taranis` need beyond the public API.
 
+pub(crate) mod reasons;
+pub(super) mod replies;
+
 use taranis_runtime::{clock::Now, config::Nanos};
 use taranis_transport::uri::ChannelUri;
 
-pub use super::replies::Reply;
-use super::{BlockingClient, ClusterClient, ClusterError, Consumer, reasons};
+pub use self::replies::Reply;
+use super::{BlockingClient, ClusterClient, ClusterError, Consumer};
 use crate::consensus::{identity::Identity, types::VERSION_PARAMETER};
 
 /// Has the client's sessions declare the version of its types, so that the cluster can refuse it once it no

@@ -5,16 +5,16 @@
 
 use taranis_cluster::service::typed::Exchange;
 
-use super::{
+use super::Steps;
+use crate::cluster::Cursor;
+use crate::typed::{
     CodecError,
     data::Data,
     service::{Service, last_version},
-    steps::Steps,
     types::{CURRENT, Root, Types},
 };
-use crate::cluster::Cursor;
 
-pub(super) struct Reading {
+pub(in crate::typed) struct Reading {
     own: Types,
     own_declared: u16,
     steps: Steps,
@@ -26,9 +26,9 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    pub(super) fn of<S: Service>() -> Self {
+    pub(in crate::typed) fn of<S: Service>() -> Self {
         Self {
-            own: Types::of::<S>(),
+            own: Types::of_client::<S>(),
             own_declared: last_version::<S>(),
             steps: S::upgrade().steps,
             later: None,
@@ -39,22 +39,15 @@ impl Reading {
 
     /// Returns the types that are being read, and the version to declare for them.
     #[inline]
-    pub(super) fn types(&self) -> (&Types, u16) {
+    pub(in crate::typed) fn types(&self) -> (&Types, u16) {
         let step = self.later.and_then(|it| self.steps.to(it));
         step.map_or((&self.own, self.own_declared), |it| {
             (&it.earlier, it.declared)
         })
     }
 
-    /// Returns whether the events of a service of this version need a conversion to be read with those types.
-    #[inline]
-    pub(super) fn is_ahead_of(&self, service_version: u16) -> bool {
-        self.steps
-            .convert(service_version, self.types().0.version, Exchange::Events)
-    }
-
     /// Turns to the previous types, and returns whether their events can be converted.
-    pub(super) fn go_back(&mut self) -> bool {
+    pub(in crate::typed) fn go_back(&mut self) -> bool {
         let (version, oldest) = (
             self.types().0.version,
             self.steps.conversions().oldest(Exchange::Events),
@@ -66,12 +59,12 @@ impl Reading {
     }
 
     /// Turns to the consumer's own types, because the events of earlier ones end at `cursor`. Returns whether that is new.
-    pub(super) fn go_on(&mut self, cursor: Cursor) -> bool {
+    pub(in crate::typed) fn go_on(&mut self, cursor: Cursor) -> bool {
         self.turned_at.replace(cursor) != Some(cursor) && self.later.take().is_some()
     }
 
     #[inline]
-    pub(super) fn decode<E: Data>(&mut self, bytes: &[u8]) -> Result<E, CodecError> {
+    pub(in crate::typed) fn decode<E: Data>(&mut self, bytes: &[u8]) -> Result<E, CodecError> {
         if self.later.is_some() {
             let declared = self.types().1;
             let converted = (self.steps).forward(

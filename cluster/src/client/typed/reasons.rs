@@ -2,7 +2,7 @@
 //!
 //! Neither a session event nor an answer has a field for the kind of a refusal, and older clients know these texts.
 
-use super::ClusterError;
+use crate::client::ClusterError;
 
 /// What precedes the reason in the error event for a rejected message.
 pub(crate) const REJECTED: &str = "the service rejected it: ";
@@ -42,7 +42,7 @@ pub(crate) fn is_reserved(reason: &str) -> bool {
 
 /// Returns the error for the text of a session event that ends a request.
 #[cold]
-pub(super) fn of_request(detail: &str) -> ClusterError {
+pub(in crate::client) fn of_request(detail: &str) -> ClusterError {
     match detail.strip_prefix(REJECTED) {
         Some(reason) => reserved(reason).unwrap_or_else(|| ClusterError::Rejected {
             reason: reason.to_owned(),
@@ -55,7 +55,7 @@ pub(super) fn of_request(detail: &str) -> ClusterError {
 
 /// Returns the error for the reason why a query is rejected.
 #[cold]
-pub(super) fn of_query(detail: String) -> ClusterError {
+pub(in crate::client) fn of_query(detail: String) -> ClusterError {
     reserved(&detail).unwrap_or(ClusterError::QueryRejected { detail })
 }
 

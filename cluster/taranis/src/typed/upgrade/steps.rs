@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use taranis_cluster::service::typed::{Coding, Conversions, Exchange};
 
-use super::{
+use crate::typed::{
     CodecError,
     data::{Data, Encoder, Form},
     service::{Service, last_version},
@@ -20,10 +20,10 @@ type Convert =
     Box<dyn Fn(&Step, &[u8], Coding, &mut Vec<u8>) -> Result<bool, CodecError> + Send + Sync>;
 
 /// The way from one version's types to the next.
-pub(super) struct Step {
-    pub(super) earlier: Types,
+pub(in crate::typed) struct Step {
+    pub(in crate::typed) earlier: Types,
     /// What the clients of the earlier types declare.
-    pub(super) declared: u16,
+    pub(in crate::typed) declared: u16,
     later: Types,
     /// Both are by [`Exchange`].
     forward: [Option<Convert>; 3],
@@ -32,7 +32,7 @@ pub(super) struct Step {
 
 /// The steps up to one version, the oldest first.
 #[derive(Clone, Default)]
-pub(super) struct Steps(Vec<Arc<Step>>);
+pub(in crate::typed) struct Steps(Vec<Arc<Step>>);
 
 const fn exchange_of(root: Root) -> Exchange {
     match root {
@@ -43,7 +43,7 @@ const fn exchange_of(root: Root) -> Exchange {
 }
 
 impl Step {
-    pub(super) fn between<P: Service, S: Service>() -> Self {
+    pub(in crate::typed) fn between<P: Service, S: Service>() -> Self {
         Self {
             earlier: Types::of::<P>(),
             declared: last_version::<P>(),
@@ -53,7 +53,11 @@ impl Step {
         }
     }
 
-    pub(super) fn set_forward<A: Data, B: Data>(&mut self, root: Root, convert: fn(A) -> B) {
+    pub(in crate::typed) fn set_forward<A: Data, B: Data>(
+        &mut self,
+        root: Root,
+        convert: fn(A) -> B,
+    ) {
         self.forward[exchange_of(root) as usize] =
             Some(Box::new(move |step, bytes, coding, buffer| {
                 let message = match root {
@@ -65,7 +69,7 @@ impl Step {
             }));
     }
 
-    pub(super) fn set_back<A: Data, B: Data>(
+    pub(in crate::typed) fn set_back<A: Data, B: Data>(
         &mut self,
         root: Root,
         convert: impl Fn(A) -> Option<B> + Send + Sync + 'static,
@@ -92,12 +96,13 @@ impl Step {
 }
 
 impl Steps {
-    pub(super) fn and(mut self, step: Step) -> Self {
+    pub(in crate::typed) fn and(mut self, mut step: Step) -> Self {
+        step.earlier = self.dated(step.earlier);
         self.0.push(Arc::new(step));
         self
     }
 
-    pub(super) const fn is_empty(&self) -> bool {
+    pub(in crate::typed) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -107,30 +112,48 @@ impl Steps {
     }
 
     /// Returns the step to the types that have this version.
-    pub(super) fn to(&self, types_version: u16) -> Option<&Step> {
+    pub(in crate::typed) fn to(&self, types_version: u16) -> Option<&Step> {
         self.after(0).find(|it| it.later.version == types_version)
     }
 
-    /// Returns whether these messages are converted after the version `declared`, and up to `last`.
-    pub(super) fn convert(&self, declared: u16, last: u16, exchange: Exchange) -> bool {
-        self.after(declared)
-            .any(|it| it.later.version <= last && it.converts(exchange))
+    /// Returns the first version after `declared` that converts these messages.
+    pub(in crate::typed) fn first_converting(
+        &self,
+        declared: u16,
+        exchange: Exchange,
+    ) -> Option<u16> {
+        let step = self.after(declared).find(|it| it.converts(exchange))?;
+        Some(step.later.version)
+    }
+
+    /// Returns `types` with the last versions that have converted its messages.
+    pub(in crate::typed) fn dated(&self, mut types: Types) -> Types {
+        types.since = Exchange::ALL.map(|exchange| {
+            let last = self.after(0).rev().find(|it| it.converts(exchange));
+            last.map_or(0, |it| it.later.version)
+        });
+        types
     }
 
     /// Returns the oldest clients that can be converted.
-    pub(super) fn conversions(&self) -> Conversions {
+    pub(in crate::typed) fn conversions(&self) -> Conversions {
         Conversions(Exchange::ALL.map(|exchange| {
             let passing = self.after(0).rev().take_while(|it| it.passes(exchange));
             let oldest = passing.last().map(|it| it.earlier.version);
             oldest
-                .filter(|it| self.convert(*it, u16::MAX, exchange))
+                .filter(|it| self.first_converting(*it, exchange).is_some())
                 .unwrap_or(0)
         }))
     }
 
     /// Returns the shapes of `types` as a client of the version `declared` sees them, if its requests or its queries
     /// are `converted`.
-    pub(super) fn shapes_for(&self, types: &Types, declared: u16, converted: [bool; 2]) -> Vec<u8> {
+    pub(in crate::typed) fn shapes_for(
+        &self,
+        types: &Types,
+        declared: u16,
+        converted: [bool; 2],
+    ) -> Vec<u8> {
         let (mut roots, own) = (
             types.roots,
             self.after(declared).next().map_or(types, |it| &it.earlier),
@@ -144,7 +167,7 @@ impl Steps {
 
     /// Converts a request, a query or an event of the version `declared`. The result may be in one of the buffers.
     #[inline(never)]
-    pub(super) fn forward<'b>(
+    pub(in crate::typed) fn forward<'b>(
         &self,
         declared: u16,
         exchange: Exchange,
@@ -174,7 +197,7 @@ impl Steps {
     /// Converts the response, the answer or the notification in `message` for a client of the version `declared`.
     /// Returns whether that client gets one.
     #[inline(never)]
-    pub(super) fn back(
+    pub(in crate::typed) fn back(
         &self,
         declared: u16,
         exchange: Exchange,
@@ -183,7 +206,7 @@ impl Steps {
     ) -> Result<bool, CodecError> {
         for step in self.after(declared).rev() {
             if let Some(convert) = &step.back[exchange as usize] {
-                if !convert(step, message, super::types::CURRENT, spare)? {
+                if !convert(step, message, crate::typed::types::CURRENT, spare)? {
                     return Ok(false);
                 }
                 std::mem::swap(message, spare);

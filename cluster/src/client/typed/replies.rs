@@ -1,6 +1,7 @@
 //! What a typed client has received and not yet taken: outcomes and notifications, in the order of their arrival.
 
-use super::{ClusterError, reasons};
+use super::reasons;
+use crate::client::ClusterError;
 use crate::consensus::{
     message_queue::MessageQueue,
     types::{Notification, position_in},
@@ -46,7 +47,7 @@ pub(crate) struct Replies {
 
 impl Replies {
     #[inline]
-    pub(super) fn push(&mut self, number: i64, stamp: i64, reply: Result<&[u8], &str>) {
+    pub(in crate::client) fn push(&mut self, number: i64, stamp: i64, reply: Result<&[u8], &str>) {
         let stamp = stamp.to_le_bytes();
         match reply {
             // No request has caused it.
@@ -58,7 +59,7 @@ impl Replies {
 
     /// Notes the client's session and term. What an earlier one has sent may be lost. Returns whether this is the latest.
     #[inline]
-    pub(super) fn follow(&mut self, session_id: i64, term: i64) -> bool {
+    pub(in crate::client) fn follow(&mut self, session_id: i64, term: i64) -> bool {
         match self.complete_in {
             Some(known) if known.0 == session_id && term <= known.1 => return term == known.1,
             Some(_) => self.push_gap(),
@@ -68,8 +69,10 @@ impl Replies {
         true
     }
 
+    /// Takes a notification of the client's session, which is in `term`.
     #[inline]
-    pub(super) fn on_notification(&mut self, it: &Notification<'_>) {
+    pub(in crate::client) fn on_notification(&mut self, it: &Notification<'_>, term: i64) {
+        self.follow(it.cluster_session_id, term);
         if !self.follow(it.cluster_session_id, it.leadership_term_id) {
             // The application has been told of the gap, and may have made up for it.
         } else if it.types_version == 0 || self.queue.byte_len() > LENGTH_MAX {
@@ -95,7 +98,7 @@ impl Replies {
     }
 
     #[inline]
-    pub(super) fn drain(&mut self, mut handler: impl FnMut(Reply<'_>)) {
+    pub(in crate::client) fn drain(&mut self, mut handler: impl FnMut(Reply<'_>)) {
         self.ends_with_gap = false;
         self.queue.drain(|tag, entry| {
             let Some((word, bytes)) = entry.split_first_chunk() else {

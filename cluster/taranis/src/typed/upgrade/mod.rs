@@ -1,9 +1,15 @@
 //! The conversions that a service declares for its previous version.
 
+mod reading;
+mod steps;
+
+pub(super) use self::{
+    reading::Reading,
+    steps::{Step, Steps},
+};
 use super::{
     adapter::{Earlier, Typed},
     service::{Service, last_version},
-    steps::{Step, Steps},
     types::Root,
 };
 
