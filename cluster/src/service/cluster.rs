@@ -260,3 +260,12 @@ const fn ensure_number(name: &'static str, value: i64) -> Result<(), NotSent> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+impl Cluster<'_> {
+    /// Keeps the snapshot that is being begun unfinished while `work` lives. Virtual time has no helper
+    /// thread that could.
+    pub(crate) fn delay_snapshot(&mut self, work: std::sync::Weak<()>) {
+        self.state.helper().delay_snapshot(work);
+    }
+}

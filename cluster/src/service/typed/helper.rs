@@ -170,11 +170,9 @@ impl<T> Job<T> {
 }
 
 #[cfg(test)]
-impl crate::service::Cluster<'_> {
-    /// Keeps the snapshot that is being begun unfinished while `work` lives. Virtual time has no helper
-    /// thread that could.
-    pub(crate) fn delay_snapshot(&mut self, work: Weak<()>) {
-        self.state.helper().preparation = Unfinished(work);
+impl Helper {
+    pub(in crate::service) fn delay_snapshot(&mut self, work: Weak<()>) {
+        self.preparation = Unfinished(work);
     }
 }
 
