@@ -56,20 +56,72 @@ mod of_rust_decimal {
             to.text([bits as u64, (bits >> 64) as u64], it);
         },
         |from, _| {
-            let text = from.short_text()?;
-            let parsed = text.parse().or_else(|_| Self::from_scientific(text));
-            let mut decimal = parsed.map_err(|_| Invalid::Value)?;
-            // `rescale` can exceed the 28 places that `rust_decimal` reads. Such a value is not safe in all arithmetic.
-            if decimal.scale() == 28 && from.is_of_service() {
-                decimal.rescale(text.split_once('.').map_or(28, |it| it.1.len() as u32));
-            }
+            let text = from.short_slice()?;
+            let mut decimal = match usual(text) {
+                Some(decimal) => decimal,
+                None => parse(text, from.is_of_service()).ok_or(Invalid::Value)?,
+            };
             // `rust_decimal` writes the sign of a zero, and does not read it.
             if decimal.is_zero() && !from.is_former {
-                decimal.set_sign_negative(text.starts_with('-'));
+                decimal.set_sign_negative(text.starts_with(b"-"));
             }
             Ok(decimal)
         },
         |shapes| String::shape(shapes)
+    }
+
+    /// Reads up to 18 digits with an optional point between them, at a third of the cost of [`parse`].
+    #[inline]
+    fn usual(text: &[u8]) -> Option<Decimal> {
+        let (sign, digits) = text.strip_prefix(b"-").map_or((1, text), |it| (-1, it));
+        if !(1..=18).contains(&digits.len()) {
+            return None;
+        }
+        let (mut number, mut scale) = (0, 0);
+        for (at, byte) in digits.iter().enumerate() {
+            match byte.wrapping_sub(b'0') {
+                digit @ 0..=9 => number = number * 10 + i64::from(digit),
+                _ if *byte == b'.' && scale == 0 && (1..digits.len() - 1).contains(&at) => {
+                    scale = digits.len() - 1 - at
+                }
+                _ => return None,
+            }
+        }
+        Some(Decimal::new(sign * number, scale as u32))
+    }
+
+    #[cold]
+    fn parse(text: &[u8], is_of_service: bool) -> Option<Decimal> {
+        let text = str::from_utf8(text).ok()?;
+        let mut decimal = text
+            .parse()
+            .or_else(|_| Decimal::from_scientific(text))
+            .ok()?;
+        // `rescale` can exceed the 28 places that `rust_decimal` reads. Such a value is not safe in all arithmetic.
+        if decimal.scale() == 28 && is_of_service {
+            decimal.rescale(text.split_once('.').map_or(28, |it| it.1.len() as u32));
+        }
+        Some(decimal)
+    }
+
+    #[cfg(test)]
+    #[test]
+    fn usual_texts_have_the_bits_that_the_library_gives_them() {
+        const BYTES: &[u8] = b"000123456789999..-+_e";
+        let (mut rng, mut count) = (fastrand::Rng::with_seed(1), 0);
+        for _ in 0..200_000 {
+            let text =
+                Vec::from_iter((0..rng.usize(..22)).map(|_| BYTES[rng.usize(..BYTES.len())]));
+            if let Some(decimal) = usual(&text) {
+                assert_eq!(
+                    Some(decimal.serialize()),
+                    parse(&text, false).map(|it| it.serialize()),
+                    "{text:?}"
+                );
+                count += 1;
+            }
+        }
+        assert!(count > 10_000, "{count}");
     }
 }
 

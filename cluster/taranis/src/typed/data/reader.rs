@@ -178,11 +178,17 @@ impl<'a> Reader<'a> {
     /// Reads a text that another crate is to parse.
     #[cfg(any(feature = "chrono", feature = "rust_decimal"))]
     #[inline]
-    pub(super) fn short_text(&mut self) -> Result<&'a str, Invalid> {
-        let text = self.text()?;
+    pub(super) fn short_slice(&mut self) -> Result<&'a [u8], Invalid> {
+        let text = self.slice()?;
         (text.len() <= TEXT_MAX || self.is_before_mark)
             .then_some(text)
             .ok_or(Invalid::Text)
+    }
+
+    #[cfg(feature = "chrono")]
+    #[inline]
+    pub(super) fn short_text(&mut self) -> Result<&'a str, Invalid> {
+        str::from_utf8(self.short_slice()?).map_err(|_| Invalid::Value)
     }
 }
 
