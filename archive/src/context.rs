@@ -25,8 +25,8 @@ settings! {
         pub segment_file_length: Bytes = "128m", env "AERON_ARCHIVE_SEGMENT_FILE_LENGTH",
             allowed "a power of two from 64k to 1g" if |v: &Bytes| v.0.is_power_of_two()
                 && (SEGMENT_LENGTH_MIN.into()..=SEGMENT_LENGTH_MAX.into()).contains(&v.0);
-        /// The maximum length of one buffered write, and of one file read of a replay.
-        pub file_io_max_length: Bytes = "1m", env "AERON_ARCHIVE_FILE_IO_MAX_LENGTH",
+        /// The maximum length of one write, and of one file read of a replay.
+        pub file_io_max_length: Bytes = "4m", env "AERON_ARCHIVE_FILE_IO_MAX_LENGTH",
             allowed "a power of two from 64k to 1g" if |v: &Bytes| v.0.is_power_of_two()
                 && (65_536..=1 << 30).contains(&v.0);
         /// When data counts as recorded: at level 0 once the kernel has accepted the write, and at

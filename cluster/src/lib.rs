@@ -20,6 +20,7 @@
 //! |---|---|
 //! | `consensus` | The protocol's messages and state machines, without I/O. |
 //! | `storage` | The files in a node's cluster directory. |
+//! | `timings` | The slowest recent events and the stages of commits, in shared memory. |
 //! | `archive_ops` | Records, copies and deletes through the local archive. |
 //! | `client` | Opens sessions with a cluster. |
 //! | `service` | Feeds the committed log to a service. |
@@ -102,6 +103,7 @@ pub mod storage;
 #[cfg(test)]
 mod test_driver;
 pub mod testing;
+pub mod timings;
 
 /// The `tracing` target for events that are not errors but that an operator should see, such as a
 /// change of leader, a wait for another member, or a retry. Its events have the level `info`.

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-pub use crate::group::{AGENT_TIMES_FILE, TurnTimes};
+pub use crate::group::{AGENT_TIMES_FILE, SlowEntry, SlowKind, SlowLog, TurnTimes};
 use crate::{
     agent::{Agent, AgentProfile, Fault},
     cycle::Rng,
@@ -59,6 +59,7 @@ struct Unbound {
     writers: Vec<Box<dyn HeartbeatWriter>>,
     has_brief_cycles: bool,
     times: Vec<TurnTimes>,
+    slow: Option<SlowLog>,
 }
 
 /// The error for calling an invoker from a thread other than the one that it is bound to.
@@ -100,6 +101,7 @@ impl Invoker {
                 writers: Vec::new(),
                 has_brief_cycles: false,
                 times: Vec::new(),
+                slow: None,
             }),
             control: Control { on_fault, halt },
             clock: CycleClock::new(),
@@ -134,11 +136,11 @@ impl Invoker {
         }
     }
 
-    /// Has the invoker write its agents' times to `times`, which has the same order as the agents. Call it
-    /// before the first cycle.
-    pub fn share_turn_times(&mut self, times: Vec<TurnTimes>) {
+    /// Has the invoker write its agents' times to `times`, which has the same order as the agents, and its
+    /// slowest duty cycles to `slow`. Call it before the first cycle.
+    pub fn share_turn_times(&mut self, times: Vec<TurnTimes>, slow: Option<SlowLog>) {
         if let State::Unbound(unbound) = &mut self.state {
-            unbound.times = times;
+            (unbound.times, unbound.slow) = (times, slow);
         }
     }
 
@@ -181,6 +183,7 @@ impl Invoker {
             if may_have_waited {
                 group.wake();
             }
+            group.on_own_loop();
             // The caller may have produced work for other threads since its last call.
             group.wake_others();
             group.cycle(Turns::All, control)
@@ -250,6 +253,9 @@ impl Invoker {
             group.wake_others();
             let cycled;
             (cycled, wait_ns) = group.prepare_to_wait(&descriptor, control);
+            if wait_ns > 0 {
+                group.allow_park(wait_ns);
+            }
             cycled
         });
         self.descriptor = Some(descriptor);
@@ -419,7 +425,7 @@ impl Invoker {
             clock,
         );
         group.has_brief_cycles |= unbound.has_brief_cycles;
-        group.share_times(unbound.times);
+        group.share_times(unbound.times, unbound.slow);
         group.register_waker(self.control.halt.wakers());
         let heartbeats = self.control.halt.heartbeats();
         group.take_heartbeats(heartbeats);

@@ -13,12 +13,14 @@ use std::{
 use taranis_runtime::io::Disk;
 
 use super::{losses::UnwrittenRanges, recording::Recording};
+use crate::context::output_alias;
 use crate::segment::{SegmentFiles, SegmentName};
 
 /// The number of bytes that are read at once.
 const CHUNK: usize = 64 * 1024;
 
-/// Saves the bytes of a recording from `stop` on, unless all of them are zero.
+/// Saves the bytes of a recording from `stop` on, unless all of them are zero, or are the interrupted output of a
+/// service, which a replay of the log publishes again.
 ///
 /// The rest of the segment that contains `stop` is copied. Later segments are renamed, which needs
 /// no space. The last segment is renamed first, so that a crash leaves no gap between the others.
@@ -31,9 +33,17 @@ pub(super) fn keep(
 ) -> io::Result<()> {
     let recording_id = recording.id;
     let stop_base = recording.segment_base(stop);
+    let is_repeatable =
+        recording.stop.is_none() && output_alias(&recording.original_channel).is_some();
     let segments = files.of(recording_id).rev();
     for (base, length) in segments.take_while(|(base, _)| *base >= stop_base) {
         let segment = SegmentName { recording_id, base }.path_in(directory);
+        if is_repeatable {
+            if base > stop_base {
+                disk.remove(&segment)?;
+            }
+            continue;
+        }
         let position = stop.max(base);
         let from = (position - base).unsigned_abs();
         let Some(end) = end_of_data(disk, &segment, from..length)? else {

@@ -74,6 +74,17 @@ impl Batch {
         Some(frames)
     }
 
+    /// Raises the greatest length if the last write has come near it, and returns whether it did. The batch must
+    /// have no frames.
+    #[inline]
+    pub(super) const fn grow(&mut self, length_max: usize) -> bool {
+        let grows = length_max > self.length_max && self.last_length as usize > self.length_max / 2;
+        if grows {
+            self.length_max = length_max;
+        }
+        grows
+    }
+
     /// Removes the padding frame, once the data frames have been taken.
     #[inline]
     pub(super) fn take_padding(&mut self) -> Option<Piece> {

@@ -24,6 +24,8 @@ pub(super) struct Copies {
     /// Each buffer, and whether a copy or its write holds it.
     slots: Vec<(Buffer, bool)>,
     open: Option<OpenCopy>,
+    /// The length of the buffers, once a flood needs longer ones.
+    flood_length: usize,
 }
 
 /// The copy to which frames are appended.
@@ -40,14 +42,20 @@ impl Copies {
     pub(super) fn if_needed(settings: &WriterSettings, length_max: usize) -> Option<Self> {
         let is_synced = settings.durability == Durability::OnDisk;
         let is_padded = is_synced && settings.mode == WriteMode::Direct;
-        // The extra page lets a copy have the same offset within a page as it has in the file.
-        let slot = || (Buffer::new(length_max.next_multiple_of(PAGE) + PAGE), false);
+        let slot = || (Buffer::new(buffer_length(length_max)), false);
         let count = if is_synced { 2 } else { WRITES_MAX };
         (is_padded || settings.checksum.is_some()).then(|| Self {
             checksum: settings.checksum,
             slots: iter::repeat_with(slot).take(count).collect(),
             open: None,
+            flood_length: 0,
         })
+    }
+
+    /// Lets the copies that are opened from now on have this length. Only a recording with a flood pays for
+    /// the huge pages.
+    pub(super) fn grow(&mut self, length_max: usize) {
+        self.flood_length = buffer_length(length_max);
     }
 
     /// Appends data frames to the open copy, unless they are its last ones already, and replaces the session
@@ -56,10 +64,18 @@ impl Copies {
     pub(super) fn append(&mut self, frames: &Piece) -> &[u8] {
         let open = self.open.get_or_insert_with(|| {
             let free = self.slots.iter().position(|(_, in_use)| !in_use);
+            let slot = free.expect("there are as many copies as writes");
+            let buffer = &mut self.slots[slot].0;
+            if buffer
+                .bytes()
+                .is_some_and(|it| it.len() < self.flood_length)
+            {
+                *buffer = Buffer::in_huge_pages(self.flood_length);
+            }
             // A segment's base position is a multiple of the page length.
             let at = frames.position as usize % PAGE;
             OpenCopy {
-                slot: free.expect("there are as many copies as writes"),
+                slot,
                 bytes: at..at,
                 next_position: frames.position,
             }
@@ -93,6 +109,11 @@ impl Copies {
     pub(super) fn give_back(&mut self, slot: usize) {
         self.slots[slot].1 = false;
     }
+}
+
+/// The extra page lets a copy have the same offset within a page as it has in the file.
+const fn buffer_length(copy_length: usize) -> usize {
+    copy_length.next_multiple_of(PAGE) + PAGE
 }
 
 /// Replaces the session id of each data frame with the frame's checksum.

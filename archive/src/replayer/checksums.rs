@@ -32,12 +32,11 @@ pub(super) struct Mismatch {
 }
 
 impl Checksums {
-    /// Creates a verifier for reads of at most `read_length` bytes.
-    pub(super) fn new(checksum: Checksum, read_length: usize) -> Self {
+    pub(super) const fn new(checksum: Checksum) -> Self {
         Self {
             checksum,
             room: None,
-            copy: vec![0; read_length],
+            copy: Vec::new(),
         }
     }
 
@@ -54,10 +53,17 @@ impl Checksums {
         filled: usize,
         wanted: i64,
     ) -> Option<Mismatch> {
-        let frames = &mut self.copy[..filled];
+        let room = self.room.take()?;
+        self.copy.resize(filled, 0);
+        let frames = &mut *self.copy;
         let (header, rest) = frames.split_first_chunk_mut()?;
         *header = *first;
-        self.room.take()?.read(rest);
+        room.read(rest);
+        self.mismatch_in(&self.copy, wanted)
+    }
+
+    /// Like [`Self::mismatch`], for bytes in private memory.
+    pub(super) fn mismatch_in(&self, frames: &[u8], wanted: i64) -> Option<Mismatch> {
         let mut offset = 0;
         while (offset as i64) < wanted {
             let header = FrameHeader::read(frames.get(offset..)?)?;

@@ -17,7 +17,11 @@ use taranis_transport::{
     },
 };
 
-use super::{Bound, ReplayAtomics, checksums::Checksums, verified::VerifiedReads};
+use super::{
+    Bound, ReplayAtomics,
+    checksums::{Checksums, Mismatch},
+    verified::VerifiedReads,
+};
 use crate::{
     catalog::Recording,
     checksum::Checksum,
@@ -194,7 +198,6 @@ impl ReplaySession {
         let longest_read = wanted
             .min(settings.read_length as i64)
             .min(recording.geometry.shape().term_length().into());
-        let checks = |checksum| Checksums::new(checksum, settings.read_length);
         Self {
             id,
             words,
@@ -204,7 +207,7 @@ impl ReplaySession {
             header: Region::heap(HEADER),
             segment: Segment::Closed,
             publication: Loader::new(publication),
-            checksums: settings.checksum.map(checks),
+            checksums: settings.checksum.map(Checksums::new),
             verified: settings
                 .repair_timeout_ns
                 .map(|it| VerifiedReads::new(&settings, longest_read, it)),
@@ -367,13 +370,18 @@ impl ReplaySession {
             Ok(rest) => rest,
             Err(refused) => return ignore_temporary(refused).map(|()| 0),
         };
+        let left = self.settings.end.saturating_sub(self.position);
+        if let Some(wrong) = self
+            .checksums
+            .as_ref()
+            .and_then(|it| it.mismatch_in(bytes, left))
+        {
+            return Err(self.mismatch(&wrong));
+        }
         self.header
             .write(0, &bytes[..HEADER])
             .expect("the buffer holds a header");
         rest.write(&bytes[HEADER..]);
-        if let Some(checksums) = &mut self.checksums {
-            checksums.expect_in(&rest);
-        }
         self.uncounted = Some(length);
         self.publish(length).map(|()| 1)
     }
@@ -488,7 +496,13 @@ impl ReplaySession {
             .read(0, &mut first)
             .expect("the buffer holds a header");
         let left = self.settings.end.saturating_sub(self.position);
-        self.check(&first, length, left)?;
+        if let Some(wrong) = self
+            .checksums
+            .as_mut()
+            .and_then(|it| it.mismatch(&first, length, left))
+        {
+            return Err(self.mismatch(&wrong));
+        }
         let loaded = self.publication.publish(&first, length, left);
         let loaded = loaded.map_err(|NoFrame(offset)| self.unexpected_end(offset))?;
         if loaded.length > 0 {
@@ -515,18 +529,13 @@ impl ReplaySession {
         }
     }
 
-    fn check(&mut self, first: &FirstHeader, filled: usize, wanted: i64) -> Result<(), ReplayEnd> {
-        if let Some(checksums) = &mut self.checksums
-            && let Some(wrong) = checksums.mismatch(first, filled, wanted)
-        {
-            return Err(ReplayEnd::Failed(format!(
-                "CRC checksum mismatch at position={}: recorded checksum={}, computed checksum={}",
-                place_of(&self.recording, self.position, wrong.offset),
-                wrong.recorded,
-                wrong.computed
-            )));
-        }
-        Ok(())
+    fn mismatch(&self, wrong: &Mismatch) -> ReplayEnd {
+        ReplayEnd::Failed(format!(
+            "CRC checksum mismatch at position={}: recorded checksum={}, computed checksum={}",
+            place_of(&self.recording, self.position, wrong.offset),
+            wrong.recorded,
+            wrong.computed
+        ))
     }
 
     fn pad(&mut self, length: usize) -> Result<(), ReplayEnd> {

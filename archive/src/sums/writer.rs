@@ -24,8 +24,10 @@ use crate::{
 /// The longest time for which entries stay in memory. It is shorter than a leader's timeout, so
 /// that an election rarely waits for their write.
 const DELAY_NS: i64 = 250_000_000;
-/// The most entries in one write. The recording pauses while more are waiting.
+/// The most entries in one write.
 const BATCH: usize = 8192;
+/// The recording pauses while this many are waiting. They cover the longest write in flight and the next one.
+const WAITING_MAX: usize = 3 * BATCH;
 /// The most entries that wait for their file instead. Its creation is queued behind the sync of the
 /// directory, which takes as long as the disk needs for all data in its cache.
 const AWAITING_FILE_MAX: usize = 16 * BATCH;
@@ -127,7 +129,7 @@ impl SumWriter {
             taken: start,
             in_flight: VecDeque::with_capacity(IN_FLIGHT_MAX),
             recorded: start,
-            entries: VecDeque::with_capacity(2 * BATCH),
+            entries: VecDeque::with_capacity(WAITING_MAX + BATCH),
             stored: position,
             stored_crc_sum: 0,
             due_ns: i64::MAX,
@@ -144,7 +146,7 @@ impl SumWriter {
     #[inline]
     pub(crate) fn has_room(&self) -> bool {
         let half_segment = || self.geometry.segment_length() as usize / SECTOR as usize / 2;
-        let has_room = self.entries.len() < BATCH
+        let has_room = self.entries.len() < WAITING_MAX
             || !self.file.is_open() && self.entries.len() < half_segment().min(AWAITING_FILE_MAX);
         has_room && self.in_flight.len() < IN_FLIGHT_MAX
     }

@@ -69,14 +69,13 @@ impl World {
 }
 
 #[test]
-fn only_a_long_synced_recording_with_checksums_and_small_writes_gets_zeros() {
+fn only_a_long_synced_recording_with_checksums_gets_zeros() {
     type Change = fn(&mut Storage);
-    let cases: [(&str, Change, usize, usize, bool); 9] = [
+    let cases: [(&str, Change, usize, usize, bool); 8] = [
         ("log", synced, 200, 32, true),
         ("prices", synced, 200, 32, true),
         ("prices", direct, 200, 32, true),
         ("log", synced, 100, 32, false),
-        ("log", synced, 200, 32_736, false),
         ("cluster-0-output", synced, 200, 32, false),
         ("snapshot", direct, 200, 32, false),
         ("log", |it| it.record_checksum = None, 200, 32, false),
@@ -94,6 +93,21 @@ fn only_a_long_synced_recording_with_checksums_and_small_writes_gets_zeros() {
         world.run_for(10 * MS);
         assert_eq!(world.zeros_after(end) > 0, has_zeros, "case {at}");
         assert!(!has_zeros || world.names().iter().any(|it| it == NOTE));
+    }
+}
+
+#[test]
+fn long_writes_get_zeros_unless_they_are_a_flood() {
+    for (pause_ns, has_zeros) in [(10 * MS, true), (0, false)] {
+        let mut world = World::with(Settings::seeded(1), synced).with_checksums(true);
+        let (mut publication, ..) = world.record_on("aeron:ipc?term-length=256k|mtu=32k");
+        let mut end = 0;
+        for _ in 0..400 {
+            end = world.trickle(&mut publication, 1, 32_736);
+            world.run_for(pause_ns);
+        }
+        world.run_for(10 * MS);
+        assert_eq!(world.zeros_after(end) > 0, has_zeros, "{pause_ns}");
     }
 }
 
@@ -188,11 +202,11 @@ fn no_acknowledged_frame_is_lost_to_zeros_or_to_a_torn_write_into_them() {
 /// Recovery relies on there being one write in flight, which lies in one term, and has at most `file_io_max_length`.
 #[test]
 fn a_flood_is_written_in_the_longest_writes_that_recovery_allows() {
-    const TERM: i64 = 4 << 20;
+    const TERM: i64 = 16 << 20;
     for seed in 0..4 {
         let (mut rng, mut settings) = (Rng::with_seed(seed), Settings::seeded(seed));
         (settings.disk.slow_ppm, settings.disk.slow) = (1_000_000, Delay::between(MS, 2 * MS));
-        let length_max = [1 << 20, 256 << 10][seed as usize % 2];
+        let length_max = [4 << 20, 256 << 10][seed as usize % 2];
         let world = World::with(settings, |storage| {
             synced(storage);
             storage.write_mode = [WriteMode::Auto, WriteMode::Buffered][seed as usize / 2];
@@ -203,7 +217,7 @@ fn a_flood_is_written_in_the_longest_writes_that_recovery_allows() {
             torn_ppm: 1_000_000,
             ..DiskFaults::default()
         });
-        let mut publication = world.record_on("aeron:ipc?term-length=4m").0;
+        let mut publication = world.record_on("aeron:ipc?term-length=16m").0;
         let (mut recorded, mut longest) = (0, 0);
         world.until("a term has been filled", |world| {
             while publication

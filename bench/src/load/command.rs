@@ -10,8 +10,9 @@ use std::{path::PathBuf, time::Duration};
 use clap::Args;
 use taranis_cluster::{
     admin::output::grouped,
-    cli::client::SessionFlags,
+    cli::{client::SessionFlags, remote::RemoteContext},
     program::{CliOutput, number},
+    timings::stages::StageTimes,
 };
 use taranis_runtime::{
     config::Nanos,
@@ -23,7 +24,7 @@ use super::{
     requests::Requests,
     schedule::{BURSTS, LONGEST_NS, RATES},
     sender::Sender,
-    stages::{self, StageWatch, Stages},
+    stages::{self, StageWatch},
     step::NoResponse,
     workload::Workload,
 };
@@ -75,10 +76,9 @@ pub struct Load {
     /// Pin the measuring thread to this core, and keep this command's other threads off it.
     #[arg(long, value_name = "N", value_parser = core)]
     core: Option<Core>,
-    /// Show the stages of a commit, from each member's process.metrics_endpoint. The members need
-    /// tuning.stage_histograms.
-    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = stages::endpoint)]
-    metrics: Vec<String>,
+    /// Show the stages of a commit on the leader. With --out, also write their distributions.
+    #[arg(long)]
+    stages: bool,
     #[command(flatten)]
     session: SessionFlags,
 }
@@ -86,7 +86,9 @@ pub struct Load {
 /// The results of all rates so far.
 struct Results {
     sweep: Sweep,
-    stages: Vec<(u64, Stages)>,
+    /// Where the stages come from, if they are wanted.
+    members: Option<RemoteContext>,
+    stages: Vec<(u64, StageTimes)>,
     pauses: Vec<(u64, Option<Pauses>)>,
 }
 
@@ -143,9 +145,11 @@ impl Load {
         let sweep = self.out.as_ref().map(Sweep::with_folder).transpose()?;
         let mut results = Results {
             sweep: sweep.unwrap_or_default(),
+            members: self.stages.then(|| plan.remote()).transpose()?,
             stages: Vec::new(),
             pauses: Vec::new(),
         };
+        results.members.iter().try_for_each(stages::check)?;
         let mut ended = Ok(());
         plan.with_session(|session, connection| {
             let mut sender = Sender::new(session, connection, workload, idle, timeout, cli);
@@ -186,7 +190,6 @@ impl Load {
 
     /// Checks the cluster, and pins this thread. The members run by now, because there is a session.
     fn prepare(&self, sender: &mut Sender<'_>) -> Result<(), BenchError> {
-        stages::check(&self.metrics)?;
         sender.probe()?;
         let pinned = self.core.map_or(Ok(()), pin::pin_current_thread);
         pinned.map_err(|refused| BenchError::Settings(format!("--core: {refused}")))
@@ -206,17 +209,29 @@ impl Load {
             sender.leader_member_id()
         ));
         let (pauses, stages) = results.sweep.on_own_cores(|| {
-            let stages = StageWatch::start(&self.metrics, warmup_ns);
+            let stages = results
+                .members
+                .clone()
+                .map(|it| StageWatch::start(it, warmup_ns));
             (PauseWatch::start(warmup_ns), stages)
         })?;
-        let (mut stages, mut recorder) = (stages?, results.sweep.begin(schedule)?);
+        let (mut stages, mut recorder) = (stages.transpose()?, results.sweep.begin(schedule)?);
         let sent = sender.run(&mut recorder);
         let pauses = pauses.finish();
-        stages.stop();
-        let sent = sent.and_then(|()| sender.wait_until(|| stages.is_finished()));
+        stages.iter_mut().for_each(StageWatch::stop);
+        let sent =
+            sent.and_then(|()| sender.wait_until(|| stages.iter().all(StageWatch::is_finished)));
         if sent.is_ok() || recorder.has_latencies() {
-            let stages = stages.finish(|why| cli.note(why));
-            results.stages.push((rate, stages));
+            match stages.map(StageWatch::finish) {
+                Some(Ok(times)) => {
+                    self.out
+                        .iter()
+                        .try_for_each(|it| stages::write(it, rate, &times))?;
+                    results.stages.push((rate, times));
+                }
+                Some(Err(why)) => cli.note(&format!("--stages: {why}")),
+                None => {}
+            }
             results.pauses.push((rate, pauses));
             let missing = results.sweep.finish(recorder)?.step.no_response();
             sent?;

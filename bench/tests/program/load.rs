@@ -20,7 +20,7 @@ use taranis_runtime::{
     mem::RegionMapper,
     pin::{Core, present_cores},
     testing::{
-        FreshDir, TIMEOUT, free_ports,
+        FreshDir, TIMEOUT,
         peer::{Java, Peer},
         skip::skipped,
         wait_for,
@@ -229,18 +229,12 @@ fn a_sweep_fails_at_the_first_rate_whose_requests_are_all_rejected() {
 
 #[test]
 fn the_stages_of_a_commit_are_shown_for_each_rate() {
-    let start = |has_stages: bool| {
-        let fresh = FreshDir::on_disk("load-stages");
-        let (metrics, mut node) = (format!("127.0.0.1:{}", free_ports(1)[0]), taranis("node"));
-        node.arg(format!("set=process.metrics_endpoint={metrics}"));
-        node.arg(format!("set=tuning.stage_histograms={has_stages}"));
-        let (_node, endpoint) = only_member(&fresh, node);
-        load(&fresh, &endpoint, &["--rate=200,20", "--metrics", &metrics])
-    };
-    let output = start(true);
+    let fresh = FreshDir::on_disk("load-stages");
+    let (_node, endpoint) = only_member(&fresh, taranis("node"));
+    let output = load(&fresh, &endpoint, &["--rate=200,20", "--stages"]);
     let table = text(&output.stdout);
     assert!(output.status.success(), "{}", text(&output.stderr));
-    for stage in ["ingress", "record", "quorum", "apply"] {
+    for stage in ["record", "quorum", "apply"] {
         let rows = table.lines().map(|it| it.split_whitespace().collect());
         let rows = rows.filter(|row: &Vec<_>| row.get(1) == Some(&stage));
         let samples: Vec<u64> = rows.map(|row| row[2].parse().unwrap()).collect();
@@ -249,10 +243,9 @@ fn the_stages_of_a_commit_are_shown_for_each_rate() {
             samples.len() == 2 && samples[0] > 0 && samples[1] <= 11,
             "{table}"
         );
+        let distribution = fresh.join(format!("results/rate-200-{stage}.hgrm"));
+        assert!(fs::read_to_string(distribution).unwrap().contains("#[Mean"));
     }
-    let output = start(false);
-    assert_eq!(output.status.code(), Some(1));
-    assert!(text(&output.stderr).contains("expected a member with tuning.stage_histograms"));
 }
 
 #[test]
@@ -266,6 +259,9 @@ fn a_java_cluster_is_measured() {
     let fresh = FreshDir::on_disk("load-java");
     let (_node, endpoint) = only_member(&fresh, java);
     assert!(answered(&load(&fresh, &endpoint, &["--rate=100"]), "100") <= 50);
+    let output = load(&fresh, &endpoint, &["--stages"]);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(text(&output.stderr).contains("--stages: "));
 }
 
 #[test]

@@ -162,9 +162,49 @@ sbe::messages! {
         ;
         text: &'a [u8],
     }
+
+    /// A request for a [`TimingReport`], in a session that may read the status.
+    TimingQuery = 1048, block 36 {
+        token: i64,
+        id: i64,
+        /// The epoch times between which slow events are wanted.
+        from_ns: i64,
+        to_ns: i64,
+        /// If this is set, the stages' buckets from this number on are wanted instead.
+        first_bucket: Option<i32>,
+    }
+
+    /// The slowest events, or some of the buckets that have samples.
+    TimingReport<'a> = 1049, block 16 {
+        token: i64,
+        id: i64,
+        ;
+        events: Group<'a, SlowEvent<'a>>,
+        buckets: Group<'a, Bucket>,
+    }
 }
 
 sbe::entries! {
+    /// A slow event. Its fields are 0 where they do not apply.
+    SlowEvent<'a>, block 64 {
+        ended_ns: i64,
+        took_ns: i64,
+        position: i64,
+        session: i64,
+        ingress_ns: i64,
+        record_ns: i64,
+        quorum_ns: i64,
+        apply_ns: i64,
+        ;
+        cause: &'a str,
+    }
+
+    /// A bucket of the stages' histograms.
+    Bucket, block 10 {
+        count: i64,
+        number: u16,
+    }
+
     /// A member, as the sender of a [`Report`] sees it.
     Peer<'a>, block 40 {
         leadership_term_id: Option<i64>,

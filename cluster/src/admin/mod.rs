@@ -19,6 +19,7 @@ mod member;
 pub(crate) mod messages;
 pub mod output;
 mod settings;
+pub(crate) mod slow;
 
 pub(crate) use member::{Access, AdminAgent};
 pub(crate) use settings::AdminSettings;

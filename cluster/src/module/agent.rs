@@ -19,6 +19,7 @@ use super::{
     wake::SOON_NS,
 };
 use crate::storage::mark::ClusterMark;
+use crate::timings::Timings;
 
 /// The halt reason of a node that has installed its leader's snapshot and must be restarted on the
 /// same directories. See [`needs_restart`](crate::node::needs_restart).
@@ -42,8 +43,7 @@ pub(crate) struct ConsensusModule {
     /// Halts the node when an operator shuts the cluster down, or when the node needs a restart.
     halt: Halt,
     leaving: DepartureRunner,
-    /// Whether the module keeps histograms of where a message's time goes.
-    samples_stages: bool,
+    timings: Timings,
     embedding: Embedding,
 }
 
@@ -68,7 +68,7 @@ impl ConsensusModule {
         halt: Halt,
         departure: Departure,
         embedding: Embedding,
-        samples_stages: bool,
+        timings: Timings,
     ) -> Result<Self, ModuleError> {
         setup.single_read.note = setup.repair.as_ref().and_then(|_| mark.note());
         Ok(Self {
@@ -78,7 +78,7 @@ impl ConsensusModule {
             error_limiter: LogLimiter::default(),
             halt,
             leaving: DepartureRunner::new(departure),
-            samples_stages,
+            timings,
             embedding,
         })
     }
@@ -156,9 +156,7 @@ impl Agent for ConsensusModule {
         let worked = match &mut self.stage {
             Stage::Starting(starting) => match starting.work(cycle) {
                 Ok(Some(mut member)) => {
-                    if self.samples_stages {
-                        member.sample_stages();
-                    }
+                    member.sample_stages(&self.timings);
                     self.stage = Stage::Member(member);
                     Ok(1)
                 }

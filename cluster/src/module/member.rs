@@ -199,8 +199,8 @@ impl RunningMember {
     }
 
     /// Turns on the histograms of where a message's time goes.
-    pub(super) fn sample_stages(&mut self) {
-        self.statistics.sample_stages(&self.all);
+    pub(super) fn sample_stages(&mut self, timings: &crate::timings::Timings) {
+        self.statistics.sample_stages(&self.all, timings);
     }
 
     /// Runs one duty cycle, and returns the work count.
@@ -399,7 +399,7 @@ impl RunningMember {
         {
             self.step(ExecutorInput::LogAppended);
         }
-        self.work += self.statistics.on_duty_cycle(&mut self.all, system);
+        self.statistics.on_duty_cycle(&mut self.all, system);
     }
 
     /// Steps the election with an input, and then with whatever the effects lead to.

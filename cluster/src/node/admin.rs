@@ -8,6 +8,7 @@ use super::{agents::Agents, error::NodeError, settings::NodeSettings};
 use crate::{
     admin::{Access, AdminAgent, AdminSettings},
     storage::space::DiskSpace,
+    timings::Timings,
 };
 
 /// Returns the watch on a member's or a backup's disks, whose result the status shows.
@@ -28,6 +29,7 @@ pub(super) fn agent(
     aeron: &Aeron,
     has_authenticator: bool,
     safety: String,
+    timings: Timings,
     mut users: impl FnMut(&str, Option<&Path>) -> Result<Option<Box<dyn Authenticator>>, NodeError>,
 ) -> Result<Agents, NodeError> {
     let (admin, cluster) = (&settings.admin, &settings.cluster);
@@ -65,6 +67,7 @@ pub(super) fn agent(
         access,
         safety,
         disk_space(settings),
-    );
+    )
+    .with_timings(timings);
     Ok(vec![(AdminAgent::ROLE, Box::new(agent))])
 }

@@ -254,14 +254,13 @@ pub(crate) fn module(
         single_read: links.single_read,
     };
     let (departure, embedding) = (links.departure, links.embedding);
-    let samples_stages = settings.tuning.stage_histograms;
     let module = ConsensusModule::new(
         setup,
         mark,
         start.halt,
         departure,
         embedding,
-        samples_stages,
+        environment.timings.clone(),
     )?;
     let agents: Agents = vec![
         ("consensus-client", Box::new(conductor)),
@@ -340,6 +339,7 @@ pub(crate) fn service(
     let relay = mark.relay();
     let container = ServiceContainer::new(aeron, context, Some(mark), service)?
         .with_applied_position(applied_position)
+        .with_timings(environment.timings.clone())
         .with_validator(settings.app_version_validator)
         .with_output(settings.output.for_archive(&settings.archive.storage.dir))
         .with_halt(start.halt)

@@ -303,12 +303,15 @@ impl NodeBuilder {
         }
         let has_authenticator = self.security.cluster.authenticator.is_some();
         let (environment, agents) = (&mut self.environment, &mut self.agents);
-        let has_archive = self.archive_directory.is_some();
+        let (has_archive, timings) = (
+            self.archive_directory.is_some(),
+            environment.timings.clone(),
+        );
         let safety = super::checks::safety::of(settings, has_archive);
         let users = |section: &str, file: Option<&Path>| {
             self.security.users(section, file, environment, agents)
         };
-        super::admin::agent(settings, aeron, has_authenticator, safety, users)
+        super::admin::agent(settings, aeron, has_authenticator, safety, timings, users)
     }
 
     /// Adds the fsync worker, if there is none yet. Components with durable files need it.

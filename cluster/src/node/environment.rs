@@ -15,6 +15,7 @@ use super::{
     directories::{self, LockedDirectory},
     error::NodeError,
 };
+use crate::timings::Timings;
 
 /// The interval between polls while waiting for another process.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -36,6 +37,7 @@ pub(crate) struct Environment {
     pub(crate) me: Owner,
     pub(crate) lock: Lock,
     pub(crate) network: Network,
+    pub(crate) timings: Timings,
 }
 
 /// The network that the process's media driver uses, which decides what start-up can check.
@@ -79,6 +81,7 @@ impl Environment {
             time,
             lock: Box::new(directories::lock),
             network: Network::OfAnotherProcess,
+            timings: Timings::default(),
         }
     }
 

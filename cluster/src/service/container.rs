@@ -34,6 +34,7 @@ use crate::{
     },
     consensus::versions::{Supported, Validator},
     storage::mark::ClusterMark,
+    timings::Timings,
 };
 
 const IPC: &str = "aeron:ipc";
@@ -99,6 +100,7 @@ pub struct ServiceContainer {
     has_uncounted: bool,
     /// The position up to which the service has applied the log, for the application's threads.
     applied_position: Word64,
+    timings: Timings,
 }
 
 enum Stage {
@@ -157,6 +159,7 @@ impl ServiceContainer {
             background_ns: Some(i64::MIN),
             has_uncounted: false,
             applied_position: Word64::alone(0),
+            timings: Timings::default(),
         })
     }
 
@@ -205,6 +208,11 @@ impl ServiceContainer {
 
     pub(crate) fn with_applied_position(mut self, word: Word64) -> Self {
         self.applied_position = word;
+        self
+    }
+
+    pub(crate) fn with_timings(mut self, timings: Timings) -> Self {
+        self.timings = timings;
         self
     }
 
@@ -305,6 +313,8 @@ impl ServiceContainer {
             self.mark.take(),
             recovery,
         );
+        state.stopwatch().log =
+            (self.timings).add_log(&[&format!("service {}", self.context.service_id)]);
         state.set_validator(self.validator);
         state.set_settings(self.output.clone());
         let archive = self.archive_context();

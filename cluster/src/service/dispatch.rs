@@ -1,7 +1,10 @@
 //! Dispatch of log events to a service (09 §14.4). Each event first updates the service's position
 //! in the log and then invokes the matching callback.
 
-use taranis_runtime::sbe::{Decode as _, Malformed};
+use taranis_runtime::{
+    invoker::{SlowEntry, SlowKind},
+    sbe::{Decode as _, Malformed},
+};
 use taranis_transport::log::Action;
 
 use super::{
@@ -55,6 +58,9 @@ impl Dispatch<'_> {
         event: &[u8],
         position: i64,
     ) -> Result<Action, CallbackFailure> {
+        if self.events == 0 {
+            self.state.stopwatch().start();
+        }
         if Pack::is_pack(event) {
             return self.on_pack(event, position);
         }
@@ -64,6 +70,7 @@ impl Dispatch<'_> {
             Ok(LogEvent::SessionMessage(message)) => {
                 let (id, timestamp) = (message.header.cluster_session_id, message.header.timestamp);
                 self.on_message(id, (position, timestamp), message.payload)?;
+                self.lap(position, id, 1);
                 Ok(self.next_action())
             }
             Ok(LogEvent::Unknown(_)) => {
@@ -76,7 +83,9 @@ impl Dispatch<'_> {
                 }
                 Ok(self.next_action())
             }
-            Ok(event) => self.on_other(&event, position),
+            Ok(event) => self
+                .on_other(&event, position)
+                .inspect(|_| self.lap(position, 0, 1)),
             Err(malformed) => Err(unreadable(position, malformed)),
         }
     }
@@ -86,7 +95,8 @@ impl Dispatch<'_> {
     fn on_pack(&mut self, entry: &[u8], end: i64) -> Result<Action, CallbackFailure> {
         let pack = Pack::decode(entry).map_err(|malformed| unreadable(end, malformed))?;
         let (id, timestamp) = (pack.header.cluster_session_id, pack.header.timestamp);
-        self.events = self.events.saturating_add(pack.items.len());
+        let count = pack.items.len();
+        self.events = self.events.saturating_add(count);
         if !self.is_slow {
             let (sessions, mut sending, _) = self.state.sending();
             sessions.begin_pack(id, &mut sending);
@@ -94,7 +104,20 @@ impl Dispatch<'_> {
         for (request, position) in pack.requests(end) {
             self.on_message(id, (position, timestamp), request)?;
         }
+        self.lap(end, id, count);
         Ok(self.next_action())
+    }
+
+    /// Notes the time of an entry's callbacks. Reading the clock for each request of a pack would slow a flood down.
+    #[inline]
+    fn lap(&mut self, position: i64, session: i64, count: usize) {
+        self.state.stopwatch().lap(|| SlowEntry {
+            kind: SlowKind::Callback,
+            who: count as i64,
+            position,
+            session,
+            ..SlowEntry::default()
+        });
     }
 
     /// Sends the responses that wait to be packed with later ones. Call it after the last event of a poll.

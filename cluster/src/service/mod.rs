@@ -62,6 +62,7 @@ pub mod safeguards;
 mod session;
 mod snapshot;
 mod state;
+mod stopwatch;
 pub mod typed;
 
 pub use capture::Output;

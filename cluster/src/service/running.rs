@@ -4,6 +4,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use taranis_runtime::cycle::Cycle;
+use taranis_runtime::invoker::SlowKind;
 use taranis_transport::log::{Action, ImageAssembler};
 
 use super::{
@@ -19,6 +20,7 @@ use super::{
     snapshot::{Snapshots, StoredState},
     state::{CallbackFailure, ServiceState},
 };
+use crate::service::stopwatch::timed;
 use crate::{archive_ops::login::ArchiveLogin, consensus::quorum::Committed};
 
 /// The number of attempts to send the ack of a termination.
@@ -176,6 +178,7 @@ impl Running {
             );
         }
         self.state.beat(cycle.now);
+        self.state.stopwatch().now_ns = cycle.now.mono_ns;
         self.safeguards.on_cycle(cycle.now.mono_ns);
         let Some(committed) = self.commit.read() else {
             self.state.report(ContainerError::CommitCounterGone);
@@ -324,8 +327,10 @@ impl Running {
     fn answer_queries(&mut self, service: &dyn ClusteredService, cycle: &Cycle<'_>) -> usize {
         let position = self.applied_position();
         let now_ns = cycle.now.mono_ns;
-        let turn = Turn::new(&mut self.state, &self.safeguards, service, position, now_ns);
-        self.queries.answer(turn, &mut self.publisher)
+        timed(SlowKind::Queries, &mut self.state, |state| {
+            let turn = Turn::new(state, &self.safeguards, service, position, now_ns);
+            self.queries.answer(turn, &mut self.publisher)
+        })
     }
 
     fn ack_on_request(&mut self) {
@@ -443,6 +448,7 @@ impl Running {
         };
         let mut broken = None;
         let began_ns = cycle.now.mono_ns;
+        self.state.stopwatch().now_ns = began_ns;
         let share = self.burst.begin(began_ns);
         let mut dispatch = Dispatch {
             state: &mut self.state,

@@ -5,16 +5,11 @@ use std::{
     net::TcpStream,
 };
 
-use taranis_cluster::node::metrics::stages::StageTimes;
 use taranis_runtime::{
     clock::Now,
-    mem::RegionMapper,
     testing::{FreshDir, free_ports, wait_for},
 };
-use taranis_transport::{
-    counters::{COUNTER_TYPES, type_id},
-    tools::stat::Stat,
-};
+use taranis_transport::counters::{COUNTER_TYPES, type_id};
 
 use crate::{
     harness::{DriverProcess, TIMEOUT, until},
@@ -118,9 +113,9 @@ fn check_leader(leader: &Served, ingress: &str, dead: usize) {
             let mut rows = page.lines().filter(|it| it.starts_with(stage));
             rows.find(|it| it.contains(period))
         };
-        // The four percentiles are bounds.
-        let bounds = row("total").map(|it| it.matches(['<', '>']).count());
-        assert!(bounds == Some(4) && row("interval").is_some(), "{page}");
+        // The mean and the four percentiles each have a unit.
+        let words = row("total").map(|it| it.split_whitespace().count());
+        assert!(words == Some(13) && row("interval").is_some(), "{page}");
     }
     assert_eq!(value("members"), Some(3.0));
     assert_eq!(value("divergences_total"), Some(0.0));
@@ -155,7 +150,7 @@ fn members_become_ready_together_and_the_leader_exports_cluster_metrics() {
             &[
                 members.clone(),
                 format!("cluster.member_id={id}"),
-                "tuning.stage_histograms=true".to_owned(),
+                "cluster.ingress_channel=aeron:udp?channel-rcv-ts-offset=reserved".to_owned(),
             ],
         )
     };
@@ -229,37 +224,6 @@ fn an_elected_member_is_not_ready_while_it_lags_is_impaired_or_stalls() {
         assert_eq!(served.get("/livez").0, 200);
         counter.set(before);
     }
-}
-
-/// The test creates the counters of member 2 of cluster 7. Each one's value is its index, and three
-/// indexes are out of range.
-#[test]
-fn top_and_the_metrics_have_the_same_stages() {
-    let served = Served::start("driver", &[]);
-    let mut client = served.process.client();
-    let others = [(type_id::CONSENSUS_MODULE_STATE, 1), (2_130, 1)];
-    let all = (-1..70).map(|index: i64| (2_140, index)).chain(others);
-    let add = |(type_id, index): (i32, i64)| {
-        let key = [7 + (2 << 32), index].map(i64::to_le_bytes).concat();
-        let counter = client.add_counter(type_id, &key, "Cluster made").unwrap();
-        counter.set(index);
-        counter
-    };
-    let _counters: Vec<_> = all.map(add).collect();
-    let stat = Stat::open(&RegionMapper::of_files(), served.process.dir().as_ref()).unwrap();
-    let stages = StageTimes::of_counters(&stat.sample(Now::read()));
-    assert_eq!(stages.len(), 4);
-    assert_eq!(StageTimes::of_metrics(&served.get("/metrics").1), stages);
-    let (_, page) = look(served.process.dir(), "top --interval 1ms --filter ingress");
-    let words = |row: &str| row.split_whitespace().collect::<Vec<_>>().join(" ");
-    let rows = page.lines().filter(|it| it.starts_with("ingress"));
-    assert_eq!(
-        rows.map(words).collect::<Vec<_>>(),
-        [
-            "ingress interval 0 - - - - - 7 2",
-            "ingress total 120 0 ns <10.0 ms >1.00 s >1.00 s >1.00 s 7 2"
-        ]
-    );
 }
 
 #[test]

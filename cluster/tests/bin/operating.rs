@@ -151,7 +151,8 @@ fn a_deployed_node_gets_healthy_and_says_that_it_leads() {
     for part in [
         "\nmember   LEADER ACTIVE, term 0,",
         "\nRECORDING ",
-        " serviceId=0\n",
+        "\nquorum ",
+        "  CAUSE\n",
     ] {
         assert!(page.contains(part), "{part}\n{page}");
     }

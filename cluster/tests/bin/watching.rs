@@ -89,7 +89,7 @@ fn the_slow_subscriber_is_named(dir: &str) {
         let (status, page) = look(dir, "top --interval 1ms");
         assert_eq!(status, 0);
         assert!(
-            page.contains(&format!("640 B  {who}")) && page.contains("  Conductor\n"),
+            page.contains(&format!("640 B  {who}")) && page.contains("  conductor  "),
             "{page}"
         );
         assert!(!page.contains('\x1b'));

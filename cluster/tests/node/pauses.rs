@@ -18,7 +18,7 @@ pub(crate) fn signal(nodes: &Nodes, id: usize, name: &str) {
     assert!(sent.unwrap().success());
 }
 
-fn pass(nodes: &Nodes, ms: u64) {
+pub(crate) fn pass(nodes: &Nodes, ms: u64) {
     let until = Instant::now() + Duration::from_millis(ms);
     nodes.until("time passes", || (Instant::now() > until).then_some(()));
 }

@@ -96,6 +96,8 @@ impl WriteMapping {
     /// # Errors
     /// Fails if the signal handler cannot be installed.
     pub fn new(region: Region) -> io::Result<Self> {
+        // After a fault, its pages are no longer the file's.
+        crate::mem::mappings::withdraw(&region);
         // SAFETY: the guard is dropped before the region. A region is shared memory, whose users
         // must expect any content.
         let guard = unsafe { Guard::new(region.as_ptr(), region.len())? };

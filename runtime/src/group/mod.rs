@@ -4,6 +4,7 @@
 mod agents;
 mod brief;
 mod peers;
+mod slow;
 mod timing;
 mod waiting;
 
@@ -17,11 +18,13 @@ use std::{
 pub(crate) use self::waiting::{LONGEST_NS, ParkCheck};
 pub use self::{
     agents::Agents,
+    slow::{SlowEntry, SlowKind, SlowLog},
     timing::{AGENT_TIMES_FILE, TurnTimes},
 };
 use self::{
     brief::{FullCycles, SHORT_TURN_NS},
     peers::Peers,
+    slow::ThreadLog,
     timing::TurnTimer,
 };
 use crate::{
@@ -95,6 +98,7 @@ pub(crate) struct AgentGroup {
     /// Publishes when the running duty cycle began, so that other threads can detect a stall.
     clock: CycleClock,
     timer: TurnTimer,
+    slow: Option<ThreadLog>,
     /// The highest level of activity in this cycle.
     activity: Activity,
     next_cycle: NextCycle,
@@ -230,6 +234,7 @@ impl AgentGroup {
             scheduler: Some(scheduler),
             audits: backend.audits_skipped_agents(),
             timer: TurnTimer::new(backend.kind() != "simulated"),
+            slow: None,
             is_whole_node,
             has_brief_cycles: is_whole_node,
             slots,
@@ -261,13 +266,33 @@ impl AgentGroup {
     }
 
     /// Makes the agents' times, in the order of the agents, visible to other threads.
-    pub(crate) fn share_times(&mut self, times: Vec<TurnTimes>) {
+    pub(crate) fn share_times(&mut self, times: Vec<TurnTimes>, slow: Option<SlowLog>) {
+        self.slow = slow.map(ThreadLog::new);
         for (slot, times) in self.slots.iter_mut().zip(times) {
             slot.times = times;
         }
     }
 
+    /// Notes that the application's code runs between the cycles.
+    #[inline]
+    pub(crate) const fn on_own_loop(&mut self) {
+        if let Some(slow) = &mut self.slow {
+            slow.between = SlowKind::OwnLoop;
+        }
+    }
+
+    /// Ends the timing of a duty cycle, and returns its duration if the thread is timed.
+    #[inline]
+    fn end_turn(&mut self, at: usize) -> Option<i64> {
+        let ns = self.timer.end(&self.slots[at].times)?;
+        if let Some(slow) = &mut self.slow {
+            slow.on_turn(at, ns, self.now.mono_ns);
+        }
+        Some(ns)
+    }
+
     pub(crate) fn set_timing(&mut self, is_on: bool) {
+        self.slow.take_if(|_| !is_on);
         self.timer = TurnTimer::new(is_on);
     }
 
@@ -317,6 +342,9 @@ impl AgentGroup {
         }
         self.has_deliveries = self.backend.has_deliveries();
         self.now = self.backend.now();
+        if let Some(slow) = &mut self.slow {
+            slow.on_cycle(self.now.mono_ns);
+        }
         let may_park = matches!(purpose, NextCycle::BeforePark { .. });
         if !may_park && turns == Turns::All && self.may_be_brief(&control.halt) {
             let work = self.run_agents(turns, Depth::Brief, false, control);
@@ -492,8 +520,8 @@ impl AgentGroup {
                 self.wake_others();
             }
         }
+        let is_long = self.end_turn(at).map(|ns| ns > SHORT_TURN_NS);
         let slot = &mut self.slots[at];
-        let is_long = self.timer.end(&slot.times).map(|ns| ns > SHORT_TURN_NS);
         let may_be_long = activity > Activity::Nothing && (has_staged || may_idle);
         if is_brief_cycle && is_long.unwrap_or(may_be_long) {
             self.now = self.backend.now();

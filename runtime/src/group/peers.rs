@@ -24,7 +24,7 @@ impl PeerRunner for Peers<'_> {
     fn turn(&mut self) -> Result<(usize, Now), Stopping> {
         self.check()?;
         let group = &mut *self.group;
-        group.timer.end(&group.slots[usize::from(self.at)].times);
+        group.end_turn(self.at.into());
         let has_progressed = matches!(group.callback_idle, IdleStrategy::Backoff(_))
             && group.backend.now().mono_ns - group.callback_resumed_ns > PROGRESS_NS;
         // Other threads may be waiting for what the callback did before it idled.
@@ -38,6 +38,7 @@ impl PeerRunner for Peers<'_> {
             Pause::Park(ns) => {
                 // The backend does not park while it has a result for the waiting agent.
                 thread::yield_now();
+                group.allow_park(ns.min(super::LONGEST_NS));
                 group.backend.park(ns.min(super::LONGEST_NS));
             }
         }

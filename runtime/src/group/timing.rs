@@ -23,14 +23,12 @@ pub struct TurnTimes {
     pub longest_ns: Word64,
     /// The number of duty cycles that have taken over 10 ms.
     pub long_count: Word64,
-    /// The duration of the last of those.
-    pub last_long_ns: Word64,
     /// The number of duty cycles that have returned a fault.
     pub faults: Word64,
 }
 
 impl TurnTimes {
-    /// Returns the times in the first 32 bytes of a region and the faults in its last 8, unless it is too short
+    /// Returns the times in the first 24 bytes of a region and the faults in its last 8, unless it is too short
     /// or misaligned.
     pub fn in_region(region: &Region) -> Option<Self> {
         let word = |index: usize| region.word64(8 * index).ok();
@@ -38,7 +36,6 @@ impl TurnTimes {
             busy_ns: word(0)?,
             longest_ns: word(1)?,
             long_count: word(2)?,
-            last_long_ns: word(3)?,
             faults: word((region.len() / 8).checked_sub(1)?)?,
         })
     }
@@ -60,7 +57,6 @@ impl TurnTimes {
             self.longest_ns.store_relaxed(ns);
         }
         if ns > LONG_NS {
-            self.last_long_ns.store_relaxed(ns);
             self.long_count.add_release(1);
         }
     }
@@ -68,12 +64,11 @@ impl TurnTimes {
 
 impl Default for TurnTimes {
     fn default() -> Self {
-        let [busy_ns, longest_ns, long_count, last_long_ns, faults] = [0; 5].map(Word64::alone);
+        let [busy_ns, longest_ns, long_count, faults] = [0; 4].map(Word64::alone);
         Self {
             busy_ns,
             longest_ns,
             long_count,
-            last_long_ns,
             faults,
         }
     }
@@ -88,7 +83,7 @@ pub(super) struct TurnTimer {
 }
 
 #[derive(Clone, Copy)]
-enum Source {
+pub(super) enum Source {
     Monotonic,
     /// The time stamp counter, with the nanoseconds of 2³² ticks.
     #[cfg(target_arch = "x86_64")]
@@ -97,9 +92,8 @@ enum Source {
 
 impl TurnTimer {
     pub(super) fn new(is_real: bool) -> Self {
-        static SOURCE: LazyLock<Source> = LazyLock::new(Source::choose);
         Self {
-            source: is_real.then(|| *SOURCE),
+            source: is_real.then(Source::of_system),
             mark: None,
         }
     }
@@ -129,6 +123,11 @@ impl TurnTimer {
 }
 
 impl Source {
+    pub(super) fn of_system() -> Self {
+        static SOURCE: LazyLock<Source> = LazyLock::new(Source::choose);
+        *SOURCE
+    }
+
     fn choose() -> Self {
         #[cfg(target_arch = "x86_64")]
         if std::fs::read("/sys/devices/system/clocksource/clocksource0/current_clocksource")
@@ -158,7 +157,7 @@ impl Source {
     }
 
     #[inline]
-    fn read(self) -> u64 {
+    pub(super) fn read(self) -> u64 {
         match self {
             Self::Monotonic => Now::read().mono_ns.cast_unsigned(),
             #[cfg(target_arch = "x86_64")]
@@ -168,7 +167,7 @@ impl Source {
     }
 
     #[inline]
-    const fn ns_of(self, ticks: u64) -> i64 {
+    pub(super) const fn ns_of(self, ticks: u64) -> i64 {
         match self {
             Self::Monotonic => ticks.cast_signed(),
             #[cfg(target_arch = "x86_64")]
@@ -196,7 +195,6 @@ mod tests {
         );
         assert!((19_000_000..most_ns * 21 / 20).contains(&ns), "{ns}");
         assert_eq!(times.longest_ns.load_relaxed(), ns);
-        assert_eq!(times.last_long_ns.load_relaxed(), ns);
         assert_eq!(times.long_count.load_relaxed(), 1);
     }
 }

@@ -254,9 +254,17 @@ impl AgentGroup {
         let due_in = self.due_in_ns();
         let wait = max_ns.min(due_in);
         if wait > 0 {
+            self.allow_park(wait);
             self.backend.park(wait);
         }
         wait == due_in
+    }
+
+    /// Keeps a wait of up to this length from counting as slow.
+    pub(crate) const fn allow_park(&mut self, ns: u64) {
+        if let Some(slow) = &mut self.slow {
+            slow.on_park(ns);
+        }
     }
 
     /// Returns the time until the earliest deadline of an agent.

@@ -67,8 +67,13 @@ impl FileCall {
                 self.file.access == FileAccess::Direct && self.file.check(span, *at).is_ok()
             }
             FileAction::Close => false,
-            FileAction::Write { durability, .. } => {
-                *durability == Durability::OnDisk
+            FileAction::Write {
+                durability,
+                may_block,
+                ..
+            } => {
+                *may_block
+                    || *durability == Durability::OnDisk
                     || self.file.access == FileAccess::Direct
                     || self.file.is_patient
             }

@@ -245,7 +245,7 @@ impl FileOps {
         self.stage_write(file, span, at, durability, false)
     }
 
-    /// Like [`Self::write`], for a direct write that changes the file's extents. The fsync worker makes
+    /// Like [`Self::write`], for a write that may change the file's extents. The fsync worker makes
     /// it, because on the ring ext4 would make this thread wait for its journal.
     ///
     /// # Errors

@@ -20,6 +20,16 @@ impl Buffer {
         Self(Region::heap(len))
     }
 
+    /// Like [`Self::new`], in transparent huge pages if the system grants them. The block layer splits a direct
+    /// write from many small pages.
+    pub fn in_huge_pages(len: usize) -> Self {
+        const HUGE_PAGE: usize = 2 << 20;
+        let whole = Region::heap(len + HUGE_PAGE);
+        whole.advise_huge_pages();
+        let aligned = whole.part(whole.as_ptr().addr().wrapping_neg() % HUGE_PAGE, len);
+        Self(aligned.expect("there is room for the alignment"))
+    }
+
     /// Returns a span for a transfer.
     ///
     /// # Panics

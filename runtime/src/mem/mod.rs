@@ -31,6 +31,7 @@ pub mod counters;
 pub mod dir_lock;
 pub mod error_log;
 pub mod huge_pages;
+pub(crate) mod mappings;
 pub mod mark_file;
 pub(crate) mod names;
 #[cfg(not(loom))]

@@ -25,6 +25,23 @@ pub struct Region {
     len: usize,
 }
 
+/// A model has no mappings.
+pub(super) struct WeakRegion;
+
+impl WeakRegion {
+    pub(super) fn upgrade(&self) -> Option<Region> {
+        None
+    }
+
+    pub(super) fn is_mapped(&self) -> bool {
+        false
+    }
+
+    pub(super) fn is_of(&self, _region: &Region) -> bool {
+        false
+    }
+}
+
 struct Words {
     narrow: Vec<AtomicI32>,
     wide: Vec<AtomicI64>,
@@ -74,6 +91,10 @@ impl Region {
 
     pub(crate) fn mapped(_map: MmapRaw) -> Self {
         panic!("a model has no mappings")
+    }
+
+    pub(super) fn downgrade(&self) -> WeakRegion {
+        WeakRegion
     }
 
     pub(crate) fn populate(&self, _offset: usize, _len: usize) -> io::Result<()> {

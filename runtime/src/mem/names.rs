@@ -12,9 +12,10 @@ use std::{
     sync::Arc,
 };
 
-use memmap2::{MmapOptions, MmapRaw};
+use memmap2::MmapOptions;
 
 use super::{
+    mappings,
     region::Region,
     space::{allocate, copies_on_write, free_bytes, huge_page_size, keep_in_place},
 };
@@ -151,7 +152,7 @@ pub struct FileRegions;
 impl RegionSource for FileRegions {
     fn open(&self, path: &Path) -> io::Result<Region> {
         let (file, _) = open_to_map(path, true)?;
-        Ok(Region::mapped(MmapRaw::map_raw(&file)?))
+        mappings::map(&file)
     }
 
     fn create(&self, path: &Path, len: usize, pages: Pages) -> io::Result<Region> {
@@ -268,7 +269,7 @@ pub(super) fn create_copy(path: &Path, len: usize) -> io::Result<Region> {
 fn create_at(path: &Path, len: usize, pages: Pages, create: Create) -> io::Result<Region> {
     let file = create_new(path, create)?;
     file.set_len(len as u64)?;
-    let region = Region::mapped(MmapRaw::map_raw(&file)?);
+    let region = mappings::map(&file)?;
     if pages == Pages::Populated {
         match region.populate(0, len) {
             // Linux before 5.14 cannot populate a mapping. `fallocate` also detects a full file
@@ -288,6 +289,20 @@ mod tests {
 
     use super::*;
     use crate::testing::{dir::FreshDir, refuse::refusing};
+
+    #[test]
+    #[cfg_attr(miri, ignore = "maps files")]
+    fn a_file_is_mapped_once_unless_its_length_changes_or_its_faults_are_handled() {
+        let directory = FreshDir::in_shm("names");
+        let path = directory.path().join("log");
+        let created = FileRegions.create(&path, 4096, Pages::Sparse).unwrap();
+        assert!(FileRegions.open(&path).unwrap().is_same(&created));
+        open_to_map(&path, true).unwrap().0.set_len(8192).unwrap();
+        let longer = FileRegions.open(&path).unwrap();
+        assert_eq!(longer.len(), 8192);
+        let guarded = crate::bus_error::WriteMapping::new(longer).unwrap();
+        assert!(!FileRegions.open(&path).unwrap().is_same(guarded.region()));
+    }
 
     #[test]
     #[cfg_attr(miri, ignore = "maps files")]

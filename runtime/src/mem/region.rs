@@ -9,7 +9,7 @@ use std::{
     ptr::NonNull,
     slice,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicI32, AtomicI64, Ordering, fence},
     },
 };
@@ -110,6 +110,10 @@ impl Region {
             len: map.len(),
             backing: Arc::new(Backing::Mapped { map }),
         }
+    }
+
+    pub(super) fn downgrade(&self) -> WeakRegion {
+        WeakRegion(Arc::downgrade(&self.backing))
     }
 
     /// Reads a file into a heap region. Other processes see only the changes that
@@ -217,8 +221,8 @@ impl Region {
 
     /// Drops this handle. If it is the last of a file mapping, the pages leave the page tables in steps first,
     /// because `munmap` would hold the mmap lock for all of them.
-    pub(crate) fn free_for_others(mut self) {
-        let Some(Backing::Mapped { map }) = Arc::get_mut(&mut self.backing) else {
+    pub(crate) fn free_for_others(self) {
+        let Some(Backing::Mapped { map }) = &Arc::into_inner(self.backing) else {
             return;
         };
         let mut offsets = (UNMAP_STEP..map.len()).step_by(UNMAP_STEP);
@@ -381,6 +385,28 @@ impl Region {
         debug_assert!(offset < self.len, "offset was checked by the caller");
         // SAFETY: every caller checked that `offset` lies inside the region.
         unsafe { self.base.add(offset) }
+    }
+}
+
+/// A handle of a file mapping that does not keep it alive.
+pub(super) struct WeakRegion(Weak<Backing>);
+
+impl WeakRegion {
+    pub(super) fn upgrade(&self) -> Option<Region> {
+        let backing = self.0.upgrade()?;
+        let Backing::Mapped { map } = &*backing else {
+            return None;
+        };
+        let (base, len) = (NonNull::new(map.as_mut_ptr())?, map.len());
+        Some(Region { base, len, backing })
+    }
+
+    pub(super) fn is_mapped(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+
+    pub(super) fn is_of(&self, region: &Region) -> bool {
+        self.0.as_ptr() == Arc::as_ptr(&region.backing)
     }
 }
 

@@ -220,9 +220,10 @@ fn tuples_hide_no_parameters() {
 }
 
 /// The folders of `cluster/src`. Each may use only those before it.
-const LAYERS: [&str; 17] = [
+const LAYERS: [&str; 18] = [
     "consensus",
     "storage",
+    "timings",
     "archive_ops",
     "client",
     "service",

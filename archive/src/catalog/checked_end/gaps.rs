@@ -12,6 +12,7 @@ use crate::{
         losses::path_of,
         walk::{Obstacle, PAGE_LENGTH, next_frame, obstacle_at, wrong_frames},
     },
+    context::output_alias,
     frame::HEADER,
     recorder::BYTES_PER_TURN,
     segment::SegmentPlace,
@@ -35,6 +36,11 @@ impl Writes {
         durability: Durability::Taken,
         io_length_max: 0,
     };
+
+    /// Returns how a recording was written. A service's output may be unsynced at any level.
+    pub(super) fn of(self, recording: &Recording) -> Self {
+        output_alias(&recording.original_channel).map_or(self, |_| Self::UNSYNCED)
+    }
 
     /// Returns a position from which nothing is written until the byte at `position` is on disk. A
     /// recorder that syncs has only one block of frames in flight, which lies in one term.
@@ -134,7 +140,7 @@ impl Findings<'_> {
         recording: &Recording,
         position: i64,
     ) -> io::Result<bool> {
-        match self.writes.later_than(recording, position) {
+        match self.writes.of(recording).later_than(recording, position) {
             Some(from) => Ok(self.frame_from(disk, recording, from)?.is_some()),
             None => Ok(false),
         }

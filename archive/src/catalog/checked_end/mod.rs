@@ -124,7 +124,7 @@ impl Findings<'_> {
             state,
             synced: synced.max(start),
             is_cached: self.evidence.is_of_this_boot(),
-            durability: self.writes.durability,
+            durability: self.writes.of(recording).durability,
             has_later_checksum,
             lacks_last_file: last.is_some_and(|it| self.files.file_length(id, it) < Some(length)),
         }))

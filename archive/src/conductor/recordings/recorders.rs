@@ -1,6 +1,7 @@
 //! The conductor's side of the active recordings. It passes each image to the recorder, and stores
 //! the stop position when the recording ends (07 §4).
 
+use taranis_runtime::io::Durability;
 use taranis_runtime::{
     cycle::Cycle,
     io::{Completion, FileOps},
@@ -16,6 +17,7 @@ use crate::{
         response::{RecordingProgress, RecordingStarted, RecordingStopped},
     },
     conductor::{services::Services, sessions::Sessions, store::CatalogStore},
+    context::output_alias,
     control::ClientRequest,
     error::Refusal,
     recorder::{
@@ -281,7 +283,15 @@ impl Recorders {
     pub(crate) fn begin(&mut self, start: &RecordingStart<'_>, image: Image, services: &Services) {
         let (recording, context) = (start.recording, &services.context);
         let join_position = image.position();
-        let settings = WriterSettings::of(context);
+        let mut settings = WriterSettings::of(context);
+        // A replay of the log publishes a service's output again, and a snapshot asks for its sync (09 §19.4 Z 2). A
+        // copy from another archive has no such source.
+        let is_repeatable = settings.durability == Durability::OnDisk
+            && image.info().source_identity() == "aeron:ipc"
+            && output_alias(&recording.original_channel).is_some();
+        if is_repeatable {
+            settings.durability = Durability::Taken;
+        }
         let writer = match start.signal {
             RecordingSignal::Extend => Writer::extending(settings, recording, join_position),
             _ => Writer::new(settings, recording),
@@ -291,7 +301,9 @@ impl Recorders {
             writer.prefer_direct();
         }
         let has_sums = services.store.catalog().has_sums(recording.id);
-        if has_sums && self.zeroing.includes(recording) {
+        if is_repeatable {
+            writer.prefer_helper();
+        } else if has_sums && self.zeroing.includes(recording) {
             writer.prefer_zeroed_blocks(recording);
         }
         let slot = self

@@ -17,14 +17,17 @@ use crate::{
     },
 };
 
-/// The longest synced write that the helper thread makes. In a flood, each commits the file system's
-/// journal, which takes much of a core unless the writes are long.
-const HELPER_WRITE_MAX: usize = 8 * BYTES_PER_TURN;
+/// The longest synced write that the helper thread makes, before and in a flood. There, each commits the file
+/// system's journal, which takes much of a core unless the writes are long.
+const HELPER_WRITE_MAX: usize = 1 << 20;
+const FLOOD_WRITE_MAX: usize = 4 << 20;
 
 impl Writer {
     pub(super) fn allocate_copies(&mut self) {
-        let (length_max, term_length) =
-            (self.copy_length_max(), self.geometry.shape().term_length());
+        let (length_max, term_length) = (
+            self.copy_length_max().min(HELPER_WRITE_MAX),
+            self.geometry.shape().term_length(),
+        );
         self.copies = Copies::if_needed(&self.settings, length_max);
         let is_batched = self.copies.is_some() && self.settings.durability == Durability::OnDisk;
         self.batch = is_batched.then(|| Batch::new(length_max, term_length, self.longest_frame));
@@ -34,7 +37,7 @@ impl Writer {
         let is_on_helper = self.zeros.is_some() || self.settings.mode == WriteMode::Buffered;
         if is_on_helper && self.settings.durability == Durability::OnDisk {
             // Recovery knows that a write is no longer than the greater of the first two.
-            (self.settings.io_length_max).clamp(BYTES_PER_TURN, HELPER_WRITE_MAX)
+            (self.settings.io_length_max).clamp(BYTES_PER_TURN, FLOOD_WRITE_MAX)
         } else {
             BYTES_PER_TURN
         }
@@ -62,6 +65,7 @@ impl Writer {
             let (span, at) = self.complete_pages(span, to.offset(frames.start));
             let write = Write::new(to.file, span, at, frames.end, WriteBuffer::Copy(slot));
             self.flight.add(write, files);
+            self.grow_in_flood();
         } else if let Some(padding) = batch.take_padding() {
             self.choose_thread(padding.position, padding.span.len());
             match to.access {
@@ -72,6 +76,16 @@ impl Writer {
             return 0;
         }
         1
+    }
+
+    #[inline]
+    fn grow_in_flood(&mut self) {
+        let length_max = self.copy_length_max();
+        if let (Some(batch), Some(copies)) = (&mut self.batch, &mut self.copies)
+            && batch.grow(length_max)
+        {
+            copies.grow(length_max);
+        }
     }
 
     /// Returns the memory to write a piece from: the term buffer, or a copy with checksums.

@@ -183,6 +183,11 @@ impl Writer {
         self.segment.prefer_direct();
     }
 
+    /// Has the helper thread make all writes, which may wait for the journal commits of other recordings.
+    pub(crate) fn prefer_helper(&mut self) {
+        self.flight.use_helper(true);
+    }
+
     /// Starts a duty cycle, and resets the number of bytes that may be taken in it. In a pause of
     /// the stream, all full segments are synced.
     pub fn begin_turn(&mut self, is_paused: bool) {
@@ -192,7 +197,7 @@ impl Writer {
 
     fn bytes_per_turn(&self) -> usize {
         if self.settings.mode == WriteMode::Buffered && self.copies.is_none() {
-            self.settings.io_length_max
+            self.settings.io_length_max.min(8 * BYTES_PER_TURN)
         } else if self.batch.is_some() {
             self.copy_length_max().min(4 * BYTES_PER_TURN)
         } else {

@@ -11,7 +11,7 @@ use std::{
 };
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl, posix_fallocate};
-use taranis_runtime::mem::RegionMapper;
+use taranis_runtime::mem::{RegionMapper, buffer::Buffer};
 
 use crate::{
     error::BenchError,
@@ -53,20 +53,29 @@ pub(crate) fn try_direct(file: &File) {
     let _ = fcntl(file, FcntlArg::F_SETFL(OFlag::O_DIRECT));
 }
 
-/// Measures the throughput of direct, synced writes of blocks into a new, allocated file. The result counts
-/// the framed messages that those bytes would hold in a recording.
+/// Measures the throughput of direct, synced writes of 4 MiB from huge pages into a new, allocated file. The result
+/// counts the framed messages that those bytes would hold in a recording.
 pub(in crate::part) fn writes(dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
     const COUNT: usize = 1_024;
+    const PER_WRITE: usize = 4;
     with_file(dir, "writes", |path| {
         let mut options = OpenOptions::new();
         options
             .write(true)
             .create_new(true)
             .custom_flags(OFlag::O_DSYNC.bits());
-        let (mut file, block) = (options.open(path)?, DirectBuffer::of(7, BLOCK));
+        let (mut file, mut buffer) = (
+            options.open(path)?,
+            Buffer::in_huge_pages(PER_WRITE * BLOCK),
+        );
+        let blocks = buffer.bytes_mut().unwrap_or_default();
+        blocks.fill(7);
         try_direct(&file);
         posix_fallocate(&file, 0, (COUNT * BLOCK) as _)?;
-        flow(plan, COUNT, |_| file.write_all(block.first(BLOCK)))
+        flow(plan, COUNT, |count| match count % PER_WRITE {
+            0 => file.write_all(blocks),
+            _ => Ok(()),
+        })
     })
 }
 

@@ -29,6 +29,7 @@ use crate::{
         },
     },
     storage::space::DiskSpace,
+    timings::Timings,
 };
 
 /// How long a report waits for the consensus module and the disk, before it is sent without them.
@@ -46,6 +47,7 @@ pub(super) struct Local {
     pub(super) membership: Membership,
     snapshot: NewestSnapshot,
     space: DiskSpace,
+    pub(super) timings: Timings,
 }
 
 impl Local {
@@ -58,6 +60,7 @@ impl Local {
         Self {
             aeron,
             context: context.clone(),
+            timings: Timings::default(),
             safety,
             member: None,
             membership: Membership::new(Control::of(context)),

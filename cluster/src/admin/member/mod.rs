@@ -23,7 +23,7 @@ use local::Local;
 use sessions::Sessions;
 
 use super::MS;
-use crate::{module::ModuleContext, storage::space::DiskSpace};
+use crate::{module::ModuleContext, storage::space::DiskSpace, timings::Timings};
 
 /// The interval between duty cycles while the agent waits for the driver, a password or a command.
 const BUSY_NS: i64 = 5 * MS;
@@ -61,6 +61,11 @@ impl AdminAgent {
             local: Local::new(aeron, context, safety, space),
             closing_deadline_ns: None,
         }
+    }
+
+    pub(crate) fn with_timings(mut self, timings: Timings) -> Self {
+        self.local.timings = timings;
+        self
     }
 
     fn work(&mut self, cycle: &mut Cycle<'_>) -> usize {

@@ -14,7 +14,8 @@ use super::{
 };
 use crate::admin::{
     MS, channel_to,
-    messages::{ChangeCommand, Command, Query, Refusal},
+    messages::{ChangeCommand, Command, Query, Refusal, TimingQuery},
+    slow,
 };
 
 /// How long a session lasts without a request, and how long its reply stream may take to connect.
@@ -38,6 +39,7 @@ pub(super) struct Session {
     next_answer_ns: i64,
     /// The time of the oldest unanswered query.
     requested_ns: Option<i64>,
+    timing_query: Option<TimingQuery>,
     owes_outcome: bool,
     is_refusal_logged: bool,
     commands: Commands,
@@ -66,6 +68,7 @@ impl Session {
             heard_ns: now_ns,
             next_answer_ns: now_ns,
             requested_ns: Some(now_ns),
+            timing_query: None,
             owes_outcome: false,
             is_refusal_logged: false,
             commands: Commands::new(format!("{} at {source}", user_of(query.credentials))),
@@ -78,6 +81,11 @@ impl Session {
         if self.is_connected() {
             self.heard_ns = now_ns;
         }
+    }
+
+    pub(super) fn on_timing_query(&mut self, query: TimingQuery) {
+        let may_read = matches!(self.login, Login::Admin | Login::Reader);
+        self.timing_query = Some(query).filter(|it| may_read && it.token == self.token);
     }
 
     pub(super) fn on_command(&mut self, command: &Command, access: &Access, now_ns: i64) {
@@ -113,6 +121,7 @@ impl Session {
     /// Returns whether the session waits for something that wakes no agent.
     pub(super) fn is_busy(&self) -> bool {
         self.requested_ns.is_some()
+            || self.timing_query.is_some()
             || self.owes_outcome
             || self.commands.is_running()
             || self.changes.is_busy()
@@ -159,6 +168,9 @@ impl Session {
             let outcome = self.commands.outcome(self.token);
             sent += outcome.map_or(0, |outcome| self.send(&outcome));
             self.owes_outcome = false;
+        }
+        if let Some(query) = self.timing_query.take() {
+            sent += self.send(&slow::report(&local.timings, &query));
         }
         if let Some(outcome) = self.changes.take_outcome(self.token) {
             sent += self.send(&outcome);

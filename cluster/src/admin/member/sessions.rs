@@ -8,7 +8,7 @@ use taranis_transport::client::{Aeron, ImageInfo};
 use super::{access::Access, local::Local, membership::Demand, session::Session};
 use crate::admin::{
     MS,
-    messages::{ChangeCommand, Command, Goodbye, Query},
+    messages::{ChangeCommand, Command, Goodbye, Query, TimingQuery},
 };
 
 /// The maximum number of sessions. Each has a socket and a log buffer of 196 KiB.
@@ -87,6 +87,8 @@ impl Sessions {
             session.on_command(&command, &self.access, now_ns);
         } else if let Ok(command) = ChangeCommand::decode(message) {
             session.on_change(&command, &self.access, now_ns);
+        } else if let Ok(query) = TimingQuery::decode(message) {
+            session.on_timing_query(query);
         } else if Goodbye::decode(message).is_ok_and(|goodbye| goodbye.token == token) {
             // A command outlives its tool, so that its result is logged.
             self.remove(|session| session.id == id && !session.commands().is_running());

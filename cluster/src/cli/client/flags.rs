@@ -115,6 +115,17 @@ impl ClusterFlags {
         settings.set("encryption.peers", peers.as_deref().unwrap_or("members"))
     }
 
+    /// Returns settings with only the `[encryption]` section. The other variables may describe a
+    /// node on the same machine.
+    pub(crate) fn encryption(&self) -> Result<NodeSettings, NodeError> {
+        let lookup = |name: &str| {
+            system_environment(name).filter(|_| name.starts_with("TARANIS_ENCRYPTION"))
+        };
+        let mut settings = NodeSettings::load(&[], lookup, &[])?;
+        self.encrypt(&mut settings)?;
+        Ok(settings)
+    }
+
     /// Returns `NAME:PASSWORD` for `--user`, if that is given. `variable` is the alternative.
     pub(crate) fn credentials(&self, variable: &str) -> Result<Option<Secret>, NodeError> {
         let Some(user) = &self.user else {

@@ -7,6 +7,7 @@ use taranis_runtime::{clock::Now, config::Nanos};
 
 use super::{ClusterFlags, Connection, DriverFlag, Endpoint, refused};
 use crate::{
+    cli::remote::RemoteContext,
     client::{
         ClusterClient, ClusterContext, ClusterError, ClusterSession, Connect, ENDPOINTS_VARIABLE,
         connection::egress::egress_towards,
@@ -150,6 +151,18 @@ impl SessionPlan<'_> {
         let keys = Some(&self.flags.cluster).filter(|it| it.has_key());
         let mut connection = Connection::open_with_keys(&self.flags.driver, is_ipc, keys)?;
         converse(&mut connection).map(|()| ExitCode::SUCCESS)
+    }
+
+    /// Returns how to reach the admin channel of the same members, as the same user.
+    pub fn remote(&self) -> Result<RemoteContext, NodeError> {
+        let endpoints = Endpoint::parse_all(ENDPOINTS_VARIABLE, &self.attempts.join(","))?;
+        let mut context = RemoteContext {
+            endpoints: endpoints.into_iter().map(|it| it.address).collect(),
+            credentials: self.context.credentials.clone(),
+            ..RemoteContext::default()
+        };
+        context.encrypt_like(&self.flags.cluster.encryption()?)?;
+        Ok(context)
     }
 
     /// Returns an error that names the cluster.

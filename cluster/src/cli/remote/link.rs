@@ -12,7 +12,7 @@ use super::{RemoteContext, random, replies::Replies};
 use crate::{
     admin::{
         MS, channel_to,
-        messages::{ChangeOutcome, Goodbye, Outcome, Query, Refusal, Report},
+        messages::{ChangeOutcome, Goodbye, Outcome, Query, Refusal, Report, TimingReport},
     },
     consensus::codecs::roster::ChangeVerdict,
 };
@@ -39,6 +39,8 @@ pub(super) struct Link {
     /// Whether several queries have gone unanswered since then.
     pub(super) is_late: bool,
     outcome: Vec<u8>,
+    /// The last [`TimingReport`].
+    pub(super) timings: Vec<u8>,
     /// The answers to changes that have not been taken, with their command ids.
     change_outcomes: VecDeque<(i64, ChangeVerdict, Vec<u8>)>,
 }
@@ -55,6 +57,7 @@ impl Link {
             answer: None,
             is_late: false,
             outcome: Vec::new(),
+            timings: Vec::new(),
             change_outcomes: VecDeque::new(),
         }
     }
@@ -99,6 +102,8 @@ impl Link {
             (self.answer, self.is_late) = (Some((message.to_vec(), now_ns)), false);
         } else if Outcome::decode(message).is_ok_and(|it| it.token == self.token) {
             self.outcome = message.to_vec();
+        } else if TimingReport::decode(message).is_ok_and(|it| it.token == self.token) {
+            self.timings = message.to_vec();
         } else if let Ok(it) = ChangeOutcome::decode(message)
             && it.token == self.token
         {

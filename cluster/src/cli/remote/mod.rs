@@ -6,6 +6,7 @@ mod links;
 mod replies;
 pub mod scrub;
 mod status;
+pub mod timings;
 
 use std::{
     hash::{BuildHasher as _, RandomState},

@@ -1,113 +1,115 @@
-//! Sampled histograms of where a message's time goes on the leader (`tuning.stage_histograms`).
+//! Samples where a message's time goes on the leader.
 //!
 //! A sample is the last log entry of a duty cycle. Each stage ends in the first duty cycle of the
 //! consensus module that sees its position reached, and the next stage begins there.
+//!
+//! One sample in each millisecond counts in the histograms. Others are taken while none is on its way, so that no slow
+//! commit goes unnoticed. Those end with their commit, because a duty cycle for their last stage would cost too much.
 
 use std::collections::VecDeque;
 
-use taranis_runtime::{clock::Now, mem::counters::ReadableCounter};
+use taranis_runtime::{
+    clock::Now,
+    invoker::{SlowEntry, SlowKind, SlowLog},
+    mem::counters::ReadableCounter,
+};
 
 use super::statistics::{SAMPLE_INTERVAL_NS, SAMPLES_MAX};
-use crate::module::{component::Resources, services::replays::subscribers};
+use crate::{
+    consensus::protocol::Common,
+    module::{component::Resources, services::replays::subscribers, sessions::LastMessage},
+    timings::{Timings, stages::StageCounts},
+};
 
-/// The names of the stages, in the order of a message's way.
-pub(crate) const STAGES: [&str; 4] = ["ingress", "record", "quorum", "apply"];
-/// The upper bounds of the buckets, in nanoseconds.
-pub(crate) const STAGE_BOUNDS_NS: [i64; 16] = [
-    1_000,
-    2_500,
-    5_000,
-    10_000,
-    25_000,
-    50_000,
-    100_000,
-    250_000,
-    500_000,
-    1_000_000,
-    2_500_000,
-    10_000_000,
-    25_000_000,
-    100_000_000,
-    1_000_000_000,
-    i64::MAX,
-];
-/// The number of values of a stage: the count of each bucket, and then the sum in nanoseconds.
-pub(crate) const VALUES_PER_STAGE: usize = STAGE_BOUNDS_NS.len() + 1;
+/// An earlier arrival is no timestamp of a driver, but a client's own reserved value.
+const INGRESS_MAX_NS: i64 = 60_000_000_000;
 
-/// The histograms, and the samples that are on their way.
+#[derive(Debug)]
+struct Sample {
+    position: i64,
+    session: i64,
+    is_counted: bool,
+    /// The time in the ingress, or 0 if that is unknown.
+    ingress_ns: i64,
+    /// When it was appended, recorded and committed.
+    at_ns: [i64; 3],
+    /// The member that has completed its quorum, or -1.
+    follower: i32,
+}
+
+/// The samples that are on their way.
 #[derive(Debug)]
 pub(crate) struct Stages {
-    values: [[i64; VALUES_PER_STAGE]; STAGES.len()],
-    /// For each stage after the ingress, the positions that wait in it, and since when.
-    waiting: [VecDeque<(i64, i64)>; STAGES.len() - 1],
-    /// The end of the log in the last duty cycle, or `None` if this member did not lead.
-    appended: Option<i64>,
+    counts: StageCounts,
+    slow: SlowLog,
+    samples: VecDeque<Sample>,
+    /// How many of those are recorded, and how many are committed.
+    recorded: usize,
+    committed: usize,
+    /// The position of the last sample, or `None` if this member did not lead in the last duty cycle.
+    sampled: Option<i64>,
+    /// The end of the log in the last duty cycle.
+    appended: i64,
     next_sample_ns: i64,
     /// The positions of the services in the leader's log.
     services: Vec<ReadableCounter>,
 }
 
 impl Stages {
-    pub(crate) fn new() -> Self {
-        Self {
-            values: Default::default(),
-            waiting: std::array::from_fn(|_| VecDeque::with_capacity(SAMPLES_MAX)),
-            appended: None,
+    pub(crate) fn new(timings: &Timings, cluster_id: i32, member_id: i32) -> Option<Self> {
+        Some(Self {
+            counts: timings.stages()?.claim(cluster_id, member_id)?,
+            slow: timings.add_log(&["commits"])?,
+            samples: VecDeque::with_capacity(SAMPLES_MAX),
+            recorded: 0,
+            committed: 0,
+            sampled: None,
+            appended: 0,
             next_sample_ns: i64::MIN,
-            services: Vec::new(),
-        }
+            services: Vec::with_capacity(crate::module::SERVICES_MAX),
+        })
     }
 
-    /// Returns one value of all stages, which are numbered in sequence.
-    pub(crate) fn value(&self, index: usize) -> i64 {
-        self.values.as_flattened().get(index).copied().unwrap_or(0)
-    }
-
-    /// Returns whether the services have applied a sample.
+    /// Returns whether the oldest sample has ended.
+    #[inline]
     pub(crate) fn has_input(&self) -> bool {
-        let [.., applying] = &self.waiting;
-        applying
-            .front()
-            .is_some_and(|(position, _)| *position <= self.applied())
+        let has_applied = |position| {
+            (self.services.iter()).all(|it| it.get_if_alive().is_none_or(|it| it >= position))
+        };
+        self.committed > 0
+            && (self.samples.front()).is_some_and(|it| !it.is_counted || has_applied(it.position))
     }
 
-    fn applied(&self) -> i64 {
-        let positions = self
-            .services
-            .iter()
-            .map(|it| it.get_if_alive().unwrap_or(i64::MIN));
-        positions.min().unwrap_or(i64::MIN)
-    }
-
-    /// Takes and advances samples at the end of a duty cycle, and returns the number of those that
-    /// are complete. `now` is the system's time.
-    pub(crate) fn on_duty_cycle(&mut self, all: &mut Resources, now: Now) -> usize {
+    /// Takes and advances samples at the end of a duty cycle. `now` is the system's time.
+    #[inline]
+    pub(crate) fn on_duty_cycle(&mut self, all: &mut Resources, now: Now) {
         let Some(log) = all
             .leader_log
             .publisher_mut()
             .filter(|_| all.election.leads())
         else {
-            self.waiting.iter_mut().for_each(VecDeque::clear);
+            self.samples.clear();
             self.services.clear();
-            self.appended = None;
-            return 0;
+            (self.recorded, self.committed, self.sampled) = (0, 0, None);
+            return;
         };
-        let (appended, arrived_ns) = (log.position(), log.take_arrival());
-        let has_grown = self
-            .appended
-            .replace(appended)
-            .is_some_and(|it| it < appended);
-        if has_grown && now.mono_ns >= self.next_sample_ns {
-            if self.services.is_empty() {
+        let (appended, last) = (log.position(), log.take_last());
+        let has_grown = std::mem::replace(&mut self.appended, appended) < appended;
+        if !self.samples.is_empty() {
+            let reached = [all.recording.recorded().position(), all.bound.position()];
+            self.advance(reached, now.mono_ns, |position| {
+                follower_of(all.election.common(), position)
+            });
+        }
+        let is_counted = has_grown && now.mono_ns >= self.next_sample_ns;
+        if appended > *self.sampled.get_or_insert(appended)
+            && (is_counted || self.committed == self.samples.len())
+        {
+            if is_counted && self.services.is_empty() {
                 self.find_services(all);
             }
-            self.begin(appended, arrived_ns, now);
+            self.begin(appended, last, is_counted, now);
         }
-        let recorded = all.recording.recorded().position();
-        self.advance(
-            [recorded, all.bound.position(), self.applied()],
-            now.mono_ns,
-        )
     }
 
     #[cold]
@@ -124,81 +126,159 @@ impl Stages {
             .extend(found.filter_map(|(_, it)| counters.readable(it.id())));
     }
 
-    /// Takes a sample. `arrived_ns` is the driver's timestamp of its message, or 0 if there is none.
-    fn begin(&mut self, position: i64, arrived_ns: i64, now: Now) {
-        if self.waiting.iter().map(VecDeque::len).sum::<usize>() == SAMPLES_MAX {
+    #[inline]
+    fn begin(&mut self, position: i64, last: LastMessage, is_counted: bool, now: Now) {
+        if self.samples.len() == SAMPLES_MAX {
             return;
         }
-        self.next_sample_ns = now.mono_ns.saturating_add(SAMPLE_INTERVAL_NS);
-        self.waiting[0].push_back((position, now.mono_ns));
-        if arrived_ns > 0 {
-            record(&mut self.values[0], now.epoch_ns.saturating_sub(arrived_ns));
+        if is_counted {
+            self.next_sample_ns = now.mono_ns.saturating_add(SAMPLE_INTERVAL_NS);
+        }
+        let ingress_ns = now.epoch_ns.saturating_sub(last.arrived_ns);
+        self.sampled = Some(position);
+        self.samples.push_back(Sample {
+            position,
+            session: last.session_id,
+            is_counted,
+            ingress_ns: if (0..INGRESS_MAX_NS).contains(&ingress_ns) {
+                ingress_ns
+            } else {
+                0
+            },
+            at_ns: [now.mono_ns; 3],
+            follower: -1,
+        });
+    }
+
+    #[inline]
+    fn advance(
+        &mut self,
+        [recorded, committed]: [i64; 2],
+        now_ns: i64,
+        follower_of: impl Fn(i64) -> i32,
+    ) {
+        while let Some(it) = self
+            .samples
+            .get_mut(self.recorded)
+            .filter(|it| it.position <= recorded)
+        {
+            it.at_ns[1] = now_ns;
+            self.recorded += 1;
+        }
+        while self.committed < self.recorded
+            && let Some(it) = self
+                .samples
+                .get_mut(self.committed)
+                .filter(|it| it.position <= committed)
+        {
+            it.at_ns[2] = now_ns;
+            if now_ns > it.at_ns[1] {
+                it.follower = follower_of(it.position);
+            }
+            self.committed += 1;
+        }
+        while self.has_input()
+            && let Some(sample) = self.samples.pop_front()
+        {
+            (self.recorded, self.committed) = (self.recorded - 1, self.committed - 1);
+            self.end(&sample, now_ns);
         }
     }
 
-    /// Ends each stage for the samples up to its position, and returns how many have left the last.
-    fn advance(&mut self, reached: [i64; STAGES.len() - 1], now_ns: i64) -> usize {
-        let (mut complete, [_, after_ingress @ ..]) = (0, &mut self.values);
-        let mut queues = self.waiting.iter_mut().peekable();
-        for (reached, values) in reached.into_iter().zip(after_ingress) {
-            let Some(queue) = queues.next() else { break };
-            while let Some(&(position, since_ns)) = queue.front()
-                && position <= reached
-            {
-                queue.pop_front();
-                record(values, now_ns - since_ns);
-                match queues.peek_mut() {
-                    Some(next) => next.push_back((position, now_ns)),
-                    None => complete += 1,
-                }
-            }
+    #[inline]
+    fn end(&mut self, it: &Sample, now_ns: i64) {
+        let [appended_ns, recorded_ns, committed_ns] = it.at_ns;
+        let ended_ns = if it.is_counted { now_ns } else { committed_ns };
+        let stages_ns = [
+            it.ingress_ns,
+            recorded_ns - appended_ns,
+            committed_ns - recorded_ns,
+            ended_ns - committed_ns,
+        ];
+        if it.is_counted {
+            let known = stages_ns
+                .into_iter()
+                .enumerate()
+                .skip((it.ingress_ns == 0).into());
+            known.for_each(|(stage, ns)| self.counts.record(stage, ns));
         }
-        complete
+        self.slow
+            .offer(it.ingress_ns + ended_ns - appended_ns, appended_ns, || {
+                SlowEntry {
+                    kind: SlowKind::Commit,
+                    who: it.follower.into(),
+                    position: it.position,
+                    session: it.session,
+                    stages_ns,
+                    ..SlowEntry::default()
+                }
+            });
     }
 }
 
-fn record(values: &mut [i64; VALUES_PER_STAGE], time_ns: i64) {
-    let [counts @ .., sum_ns] = values;
-    let bucket = STAGE_BOUNDS_NS.partition_point(|bound_ns| *bound_ns < time_ns);
-    if let Some(count) = counts.get_mut(bucket) {
-        *count += 1;
-    }
-    *sum_ns = sum_ns.saturating_add(time_ns.max(0));
+/// Returns the member that has last reported `position`, or -1.
+fn follower_of(common: &Common, position: i64) -> i32 {
+    let has_it = |id| {
+        common.other_ids().any(|it| it == id)
+            && common
+                .evidence_of(id)
+                .is_some_and(|it| it.position >= position)
+    };
+    let reached = common.members.iter().filter(|it| has_it(it.id));
+    reached.max_by_key(|it| it.heard_ns).map_or(-1, |it| it.id)
 }
 
 #[cfg(test)]
 mod tests {
+    use taranis_runtime::{mem::Region, testing::allocations};
+
     use super::*;
 
-    fn sums(stages: &Stages) -> [i64; 4] {
-        stages.values.map(|[.., sum_ns]| sum_ns)
+    fn stages() -> (Stages, Timings) {
+        let timings = Timings::default();
+        timings.set(Region::heap(Timings::LENGTH));
+        (Stages::new(&timings, 0, 0).unwrap(), timings)
     }
 
     fn at(mono_ns: i64) -> Now {
-        let epoch_ns = 1_000_000 + mono_ns;
+        let epoch_ns = 2 * INGRESS_MAX_NS + mono_ns;
         Now { mono_ns, epoch_ns }
     }
 
     #[test]
     fn each_stage_begins_where_the_one_before_has_ended() {
-        let mut stages = Stages::new();
-        stages.begin(96, at(70).epoch_ns, at(100));
-        assert_eq!(stages.advance([0, 0, 0], 150), 0);
-        assert_eq!(stages.advance([96, 0, 0], 300), 0);
-        assert_eq!(stages.advance([96, 96, 0], 4_300), 0);
-        assert_eq!(stages.advance([96, 96, 96], 4_350), 1);
-        assert_eq!(sums(&stages), [30, 200, 4_000, 50]);
-        assert_eq!(stages.values[2][..4], [0, 0, 1, 0]);
+        let (mut stages, timings) = stages();
+        let last = LastMessage {
+            session_id: 7,
+            arrived_ns: at(70).epoch_ns,
+        };
+        stages.begin(96, last, true, at(100));
+        for (reached, now_ns) in [([0, 0], 150), ([96, 0], 300), ([96, 96], 40_300)] {
+            stages.advance(reached, now_ns, |_| 2);
+        }
+        assert_eq!(
+            [0, 1, 2, 3].map(|it| stages.counts.sum_ns(it)),
+            [30, 200, 40_000, 0]
+        );
+        let found = timings.findings().remove(0);
+        assert_eq!((found.entry.position, found.entry.session), (96, 7));
+        assert!(found.cause.starts_with("follower 2"), "{found:?}");
     }
 
     #[test]
-    fn a_message_without_a_timestamp_has_no_ingress_and_a_stall_keeps_a_bounded_number() {
-        let mut stages = Stages::new();
-        for position in 0..2 * SAMPLES_MAX as i64 {
-            stages.begin(position, 0, at(0));
-        }
-        assert_eq!(stages.advance([i64::MAX; 3], 1), SAMPLES_MAX);
-        assert_eq!(sums(&stages), [0, SAMPLES_MAX as i64, 0, 0]);
-        assert_eq!(stages.values[0], [0; VALUES_PER_STAGE]);
+    fn a_message_without_a_timestamp_has_no_ingress_and_a_stall_allocates_nothing() {
+        let (mut stages, _) = stages();
+        let count = allocations(|| {
+            for position in 0..2 * SAMPLES_MAX as i64 {
+                stages.begin(position, LastMessage::default(), true, at(0));
+            }
+            stages.advance([i64::MAX; 2], 1_000_000, |_| -1);
+        });
+        let times = crate::timings::stages::StageTimes::of(stages.counts.buckets());
+        let all = SAMPLES_MAX as u64;
+        assert_eq!(
+            (count.here, times.0.map(|it| it.len())),
+            (0, [0, all, all, all])
+        );
     }
 }

@@ -10,11 +10,7 @@ use std::collections::VecDeque;
 use taranis_runtime::clock::Now;
 use taranis_transport::client::{Adding, ClientError, Counter};
 
-use super::{
-    alarm::Alarm,
-    problem::Area,
-    stages::{STAGE_BOUNDS_NS, STAGES, Stages, VALUES_PER_STAGE},
-};
+use super::{alarm::Alarm, problem::Area, stages::Stages};
 use crate::{
     consensus::{codecs::ClusterTimeUnit, protocol::Common, roster::Stored},
     module::{
@@ -23,6 +19,7 @@ use crate::{
         sessions::limits::{Limited, Places},
     },
     storage::recording_log::{RecordingLog, SnapshotEntry},
+    timings::Timings,
 };
 
 /// The epoch time of the last slow tick, in milliseconds, or 0 before the first. The key's
@@ -46,8 +43,6 @@ pub(crate) const LATENCY_BUCKET: i32 = 2_137;
 pub(crate) const MEMBER_ROLE: i32 = 2_138;
 /// The version of the roster, or 0 if there is none yet. A static member has no such counter.
 pub(crate) const ROSTER_VERSION: i32 = 2_139;
-/// One value of the [stages' histograms](super::stages). The key's parameter is its index.
-pub(crate) const STAGE_VALUE: i32 = 2_140;
 /// The milliseconds since a backup has kept up. It exists once the member knows one.
 pub(crate) const BACKUP_BEHIND: i32 = 2_141;
 /// The places for sessions and for callers that are in use. The key's parameter is their limit.
@@ -127,7 +122,6 @@ enum Quantity {
     Heartbeat,
     Role(i32),
     RosterVersion,
-    Stage(usize),
     BackupBehind,
     /// The use of a table with this limit.
     Used(Limited, i64),
@@ -138,15 +132,6 @@ impl Quantity {
     fn describe(self, stall_ms: i64) -> (i32, i64, String) {
         let plain = |type_id, label: &str| (type_id, 0, label.to_owned());
         match self {
-            Self::Stage(index) => {
-                let what = match STAGE_BOUNDS_NS.get(index % VALUES_PER_STAGE) {
-                    Some(&i64::MAX) => "samples in the last bucket".to_owned(),
-                    Some(bound_ns) => format!("samples in the bucket up to {bound_ns} ns"),
-                    None => "sum in ns".to_owned(),
-                };
-                let stage = STAGES.get(index / VALUES_PER_STAGE).unwrap_or(&"");
-                (STAGE_VALUE, index as i64, format!("stage {stage}: {what}"))
-            }
             Self::Impaired => plain(IMPAIRED, "member is impaired"),
             Self::SnapshotTime => plain(SNAPSHOT_TIME, "latest snapshot time in ms"),
             Self::SnapshotPosition => plain(SNAPSHOT_POSITION, "latest snapshot position"),
@@ -285,11 +270,9 @@ impl Statistics {
         }
     }
 
-    /// Adds the histograms of the stages, and their counters.
-    pub(crate) fn sample_stages(&mut self, all: &Resources) {
-        self.stages = Some(Box::new(Stages::new()));
-        let values = (0..STAGES.len() * VALUES_PER_STAGE).map(Quantity::Stage);
-        self.counters.extend(values.filter_map(|it| add(it, all)));
+    /// Begins to sample the stages, unless this is a simulation.
+    pub(crate) fn sample_stages(&mut self, all: &Resources, timings: &Timings) {
+        self.stages = Stages::new(timings, all.context.cluster_id, self.own_id).map(Box::new);
     }
 
     /// Returns whether a sample has completed outside the module.
@@ -298,17 +281,16 @@ impl Statistics {
         self.stages.as_ref().is_some_and(|it| it.has_input())
     }
 
-    /// Samples latencies at the end of a duty cycle, and returns the work count. `now` is the system's
+    /// Samples latencies at the end of a duty cycle. `now` is the system's
     /// time, which includes the member's own pauses.
     #[inline]
-    pub(crate) fn on_duty_cycle(&mut self, all: &mut Resources, now: Now) -> usize {
-        let work = self
-            .stages
-            .as_mut()
-            .map_or(0, |it| it.on_duty_cycle(all, now));
+    pub(crate) fn on_duty_cycle(&mut self, all: &mut Resources, now: Now) {
+        if let Some(stages) = &mut self.stages {
+            stages.on_duty_cycle(all, now);
+        }
         let Some(appended) = all.leader_log.position().filter(|_| all.election.leads()) else {
             self.leads = false;
-            return work;
+            return;
         };
         if !self.leads {
             self.leads = true;
@@ -316,7 +298,6 @@ impl Statistics {
         }
         self.latency
             .update(appended, all.bound.position(), now.mono_ns);
-        work
     }
 
     /// Writes the counters. `now` has the member's own monotonic time, in which `common` has its
@@ -388,7 +369,6 @@ impl Statistics {
             Quantity::RosterVersion => {
                 (stored.and_then(Stored::roster)).map_or(0, |roster| roster.stamp.version.into())
             }
-            Quantity::Stage(index) => self.stages.as_ref().map_or(0, |it| it.value(index)),
             Quantity::Used(table, _) => self.used.get(table as usize).map_or(0, |it| *it as i64),
             Quantity::BackupBehind => self.backup_behind_ms.unwrap_or(UNKNOWN),
             Quantity::LatencySum => self.latency.sum_ns,

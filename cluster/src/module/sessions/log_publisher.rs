@@ -31,8 +31,15 @@ pub(crate) struct LogPublisher {
     pub(super) may_pack: bool,
     /// The number of clients' messages in this term.
     pub(super) messages: i64,
-    /// The reserved value of the last client message, in which a driver can note its arrival.
-    arrived_ns: i64,
+    last: LastMessage,
+}
+
+/// The last message of a client, for the samples of a commit's stages.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LastMessage {
+    pub(crate) session_id: i64,
+    /// Its reserved value, in which a driver can note its arrival.
+    pub(crate) arrived_ns: i64,
 }
 
 /// The reason why an event was not appended to the log.
@@ -96,18 +103,22 @@ impl LogPublisher {
             allowance: Allowance::UNLIMITED,
             may_pack: false,
             messages: 0,
-            arrived_ns: 0,
+            last: LastMessage::default(),
         }
     }
 
     #[inline]
-    pub(super) const fn set_arrival(&mut self, epoch_ns: i64) {
-        self.arrived_ns = epoch_ns;
+    pub(super) const fn set_last(&mut self, session_id: i64, arrived_ns: i64) {
+        self.last = LastMessage {
+            session_id,
+            arrived_ns,
+        };
     }
 
-    /// Returns when the last message arrived, or 0 if that is unknown or has been taken before.
-    pub(crate) fn take_arrival(&mut self) -> i64 {
-        std::mem::take(&mut self.arrived_ns)
+    /// Returns the last message, or zeros if it has been taken before.
+    #[inline]
+    pub(crate) fn take_last(&mut self) -> LastMessage {
+        std::mem::take(&mut self.last)
     }
 
     /// Returns the leadership term id.

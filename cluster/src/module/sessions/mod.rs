@@ -53,7 +53,7 @@ pub(crate) use backups::node_request::{NodeRequest, RequestKind};
 pub(crate) use callers::CallerBinding;
 pub(crate) use fault::SessionFault;
 pub(crate) use ingress::Ingress;
-pub(crate) use log_publisher::{LogPublisher, NotAppended, TermBeginning};
+pub(crate) use log_publisher::{LastMessage, LogPublisher, NotAppended, TermBeginning};
 pub(crate) use pending::ids::Entropy;
 pub(crate) use queries::Batch;
 pub(crate) use session::SessionState;

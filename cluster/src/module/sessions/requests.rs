@@ -133,7 +133,7 @@ impl Sessions {
                 IngressMessage::SessionMessage(SessionMessage { header, payload }),
                 SessionRole::Leader(log),
             ) => {
-                log.set_arrival(fragment.header.reserved_value);
+                log.set_last(header.cluster_session_id, fragment.header.reserved_value);
                 let action = self.on_messages(
                     &header,
                     iter::once(payload),
@@ -269,7 +269,7 @@ impl Sessions {
                     cluster_session_id: header.cluster_session_id,
                     timestamp: header.first,
                 };
-                log.set_arrival(fragment.header.reserved_value);
+                log.set_last(header.cluster_session_id, fragment.header.reserved_value);
                 let taken = IngressPosition::from(&fragment.header);
                 let action = self.on_messages(&header, items, Source { image, taken }, log, time);
                 return self.note_hold(action, header.cluster_session_id, time);

@@ -122,12 +122,6 @@ impl Placements {
         self.services.push(role);
     }
 
-    /// Returns the roles that run the application's code.
-    pub(super) fn roles(&self) -> Vec<&'static str> {
-        let agents = self.agents.iter().map(|it| it.role);
-        agents.chain(self.services.iter().copied()).collect()
-    }
-
     /// Returns whether a role is that of an application's agent or of its client.
     pub(super) fn has(&self, role: &str) -> bool {
         self.agents.iter().any(|it| it.has(role))

@@ -18,20 +18,37 @@ use crate::{
             counters::{DIFFERENCES, SERVICE_VERSION},
             phase::Phase,
             problem::{CAUSES, Problem},
-            stages::{STAGE_BOUNDS_NS, STAGES, VALUES_PER_STAGE},
             statistics::{
                 BACKUP_BEHIND, BOUNDS_NS, CALLERS_USED, HEARTBEAT, IMPAIRED, Key, LATENCY_BUCKET,
                 LATENCY_SUM, MEMBER_LAG, MEMBER_ROLE, MEMBER_SILENCE, ROSTER_VERSION,
-                SESSIONS_USED, SNAPSHOT_POSITION, SNAPSHOT_TIME, STAGE_VALUE, UNKNOWN,
+                SESSIONS_USED, SNAPSHOT_POSITION, SNAPSHOT_TIME, UNKNOWN,
             },
         },
     },
+    timings::stages::{STAGES, StageCounts, StageTimes},
 };
 
-/// The name of the stages' histograms.
-pub(super) const STAGE_METRIC: &str = "taranis_cluster_stage_seconds";
+/// The upper bounds of the buckets in which the stages are exported, in nanoseconds.
+const STAGE_BOUNDS_NS: [i64; 16] = [
+    1_000,
+    2_500,
+    5_000,
+    10_000,
+    25_000,
+    50_000,
+    100_000,
+    250_000,
+    500_000,
+    1_000_000,
+    2_500_000,
+    10_000_000,
+    25_000_000,
+    100_000_000,
+    1_000_000_000,
+    i64::MAX,
+];
 /// The limit of a bucket's count. Any client can write a counter, and their sum must not overflow.
-pub(super) const COUNT_MAX: i64 = 1 << 58;
+const COUNT_MAX: i64 = 1 << 58;
 
 /// A metric's name after `taranis_cluster_`, its help text, the type of the counter that it shows,
 /// and the conversion of that counter's value.
@@ -170,22 +187,6 @@ impl MemberMetrics<'_> {
         }
         self.add_phases(metrics, member_id);
         self.add_problems(metrics, member_id);
-        self.add_stages(metrics, member_id);
-    }
-
-    fn add_stages(&self, metrics: &mut Metrics, member_id: Option<i64>) {
-        let help = "The time that sampled messages have spent in a stage on the leader.";
-        for (stage, name) in STAGES.into_iter().enumerate() {
-            let value =
-                |at: usize| self.value_at(STAGE_VALUE, (stage * VALUES_PER_STAGE + at) as i64);
-            if let Some(histogram) =
-                histogram(&STAGE_BOUNDS_NS, value, value(STAGE_BOUNDS_NS.len()))
-            {
-                let mut labels = self.labels(member_id);
-                labels.push(("stage", name.to_owned()));
-                metrics.add(STAGE_METRIC, help, labels, histogram);
-            }
-        }
     }
 
     fn add_phases(&self, metrics: &mut Metrics, member_id: Option<i64>) {
@@ -367,6 +368,33 @@ fn histogram(
             .map(bucket)
             .collect::<Option<_>>()?,
     })
+}
+
+pub(super) fn add_stages(metrics: &mut Metrics, counts: &StageCounts) {
+    let Some([cluster_id, member_id]) = counts.owner() else {
+        return;
+    };
+    let help = "The time that sampled messages have spent in a stage on the leader.";
+    for (stage, times) in StageTimes::of(counts.buckets()).0.iter().enumerate() {
+        let mut buckets = [0; STAGE_BOUNDS_NS.len()];
+        for it in times.iter_recorded() {
+            let at = STAGE_BOUNDS_NS
+                .partition_point(|bound| bound.unsigned_abs() < it.value_iterated_to());
+            buckets[at] += it.count_at_value().cast_signed();
+        }
+        if let Some(value) = histogram(
+            &STAGE_BOUNDS_NS,
+            |at| Some(buckets[at]),
+            Some(counts.sum_ns(stage)),
+        ) {
+            let labels = vec![
+                ("cluster_id", cluster_id.to_string()),
+                ("member_id", member_id.to_string()),
+                ("stage", STAGES[stage].to_owned()),
+            ];
+            metrics.add("taranis_cluster_stage_seconds", help, labels, value);
+        }
+    }
 }
 
 fn from_millis(ms: i64) -> Value {

@@ -8,7 +8,7 @@ mod archive;
 mod cluster;
 mod http;
 mod probes;
-pub mod stages;
+pub(super) mod slow_notice;
 
 use std::{
     num::NonZeroU16,

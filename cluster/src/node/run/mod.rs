@@ -36,10 +36,7 @@ use super::{
     builder::{BY_PROGRAM, NodeBuilder},
     error::NodeError,
     event_log, invoked, low_latency,
-    metrics::{
-        self,
-        agents::{AgentTable, LongTurnLog},
-    },
+    metrics::{self, agents::AgentTable, slow_notice::SlowNotice},
     resolvers,
     settings::{
         cores::{Threading, follows_data_path_core},
@@ -144,14 +141,13 @@ impl Running {
         let process = &threading.process;
         builder.add_file_agents();
         let directory = builder.driver_directory.as_ref().map(|it| it.0.clone());
-        let times = AgentTable::create(directory.as_deref());
+        let times = AgentTable::create(directory.as_deref(), builder.environment.timings.clone());
         let mut heartbeats = Heartbeats::default();
         if may_be_held_up {
             let keeper;
             (heartbeats, keeper) = Heartbeats::new();
             builder.add("pulse", Box::new(keeper));
-            let log = LongTurnLog::new(times.clone(), builder.placements.roles());
-            builder.add("pulse", Box::new(log));
+            builder.add("pulse", Box::new(SlowNotice::new(times.clone())));
         }
         let driver_files = directory.as_deref().map(DriverFiles::of);
         builder.locks.iter().for_each(DirectoryLock::settle);
@@ -369,22 +365,23 @@ impl Running {
             backend = pinning(core, backend);
         }
         let has_driver = agents.iter().any(|(role, _)| *role == "conductor");
-        let row = |(role, agent): &(&'static str, Box<dyn Agent>)| {
-            self.times.add(
-                role,
-                thread,
-                agent.profile().has(AgentProfile::ONLY_SERVES)
-                    || HELPERS.contains(role)
-                    || *role == event_log::ROLE,
-            )
+        let may_block = |(role, agent): &(&'static str, Box<dyn Agent>)| {
+            agent.profile().has(AgentProfile::ONLY_SERVES)
+                || HELPERS.contains(role)
+                || *role == event_log::ROLE
         };
-        let times = agents.iter().map(row).collect();
+        let times = agents
+            .iter()
+            .map(|it| self.times.add(it.0, thread, may_block(it)))
+            .collect();
+        let names = Vec::from_iter([thread].into_iter().chain(agents.iter().map(|it| it.0)));
+        let slow = (!agents.iter().all(may_block)).then(|| self.times.timings.add_log(&names));
         let agents = agents.into_iter().map(|(_, agent)| agent).collect();
         let halt = self.layers[layer].halt.clone();
         let locks = Arc::clone(&self.locks);
         let on_fault = fault_handler(halt.clone(), self.unclean.clone(), locks);
         let mut invoker = Invoker::new(agents, backend, Rng::new(), halt, on_fault);
-        invoker.share_turn_times(times);
+        invoker.share_turn_times(times, slow.flatten());
         if own_core.is_some() {
             invoker.allow_brief_cycles();
         }

@@ -250,7 +250,6 @@ impl NodeSettings {
     /// channel and the replication channels. The builder does this automatically.
     pub fn fill_from_members(&mut self) {
         super::encryption::open_ingress(self);
-        (self.tuning).stamp_ingress(&mut self.cluster.context.ingress_channel);
         let Some(endpoint) = own_member(self).map(|me| me.archive.clone()) else {
             return;
         };

@@ -1,7 +1,6 @@
 //! The `[tuning]` section of the settings.
 
 use taranis_runtime::{config::Nanos, settings};
-use taranis_transport::uri::{ChannelUri, keys};
 
 settings! {
     /// Options that trade memory, processor time or fault tolerance for latency or throughput.
@@ -9,9 +8,6 @@ settings! {
         /// Whether to use the low-latency profile: locked memory, a reserved heap, socket buffers and
         /// windows of 2 MiB, and mapped recording where the sync level allows it.
         pub low_latency: bool = "false", env "TARANIS_LOW_LATENCY", allowed "true or false";
-        /// Whether a leader keeps sampled histograms of the time that messages spend in the ingress,
-        /// the recording, the wait for a quorum and the service.
-        pub stage_histograms: bool = "false", env "TARANIS_STAGE_HISTOGRAMS", allowed "true or false";
         /// How long the kernel polls the network card's queue before a thread sleeps in `io_uring`.
         /// A thread that spins polls it once for each socket in every duty cycle (`SO_BUSY_POLL`), as
         /// if `process.poll_readiness` were false. With 0, the system's settings apply.
@@ -33,20 +29,5 @@ settings! {
         pub idle_heartbeat_interval: Nanos = "100ms", env "TARANIS_IDLE_HEARTBEAT_INTERVAL",
             allowed "a duration from 100ms to 2s"
             if |v: &Nanos| (100_000_000..=2_000_000_000).contains(&v.0);
-    }
-}
-
-impl TuningSettings {
-    /// Makes the driver note when each message arrives on a UDP ingress, if the histograms need that.
-    pub(super) fn stamp_ingress(&self, channel: &mut String) {
-        if self.stage_histograms
-            && let Ok(mut uri) = ChannelUri::parse(channel)
-            && uri.is_udp()
-            && !uri.contains(keys::CHANNEL_RCV_TS_OFFSET)
-            && !uri.contains(keys::MEDIA_RCV_TS_OFFSET)
-            && uri.put(keys::CHANNEL_RCV_TS_OFFSET, "reserved").is_ok()
-        {
-            *channel = uri.to_string();
-        }
     }
 }

@@ -197,6 +197,7 @@ fn environment(place: &mut Place, me: Owner, before: Predecessors) -> Environmen
         rng: place.rng(),
         me,
         network: crate::node::environment::Network::Simulated,
+        timings: crate::timings::Timings::default(),
         // Only one process at a time uses a directory, and its locks are released when it exits.
         lock: Box::new(move |_: &Path, _, _| Ok(LockedDirectory { lock: None, before })),
     }

@@ -20,6 +20,7 @@ use super::{
     state::ServiceState,
     typed::{Digest, Place, StateDigests, TypeRecords, Verdict},
 };
+use crate::service::stopwatch::timed;
 use crate::{
     consensus::{
         checkpoint::{Checkpoint, CheckpointQuery, HASH_FACTOR, NO_RANGE, WHOLE_STATE},
@@ -29,6 +30,7 @@ use crate::{
     service::typed::types_of,
     storage::mark::ClusterMark,
 };
+use taranis_runtime::invoker::SlowKind;
 
 const REPLAYED_STATE: &str = "the replayed state";
 
@@ -73,7 +75,9 @@ impl Safeguards {
         service: &dyn ClusteredService,
     ) {
         if state.digest().is_interval_over(time) {
-            self.publish_digest(state, (log_position, time), service);
+            timed(SlowKind::Digest, state, |state| {
+                self.publish_digest(state, (log_position, time), service)
+            });
         } else if self.checkpoints.is_requested() {
             self.checkpoint(state, service);
         }
@@ -130,7 +134,9 @@ impl Safeguards {
     ) -> usize {
         let is_due = self.is_whole_due(state, now_ns);
         if is_due {
-            self.digest_whole(state, service, false);
+            timed(SlowKind::Digest, state, |state| {
+                self.digest_whole(state, service, false)
+            });
         }
         is_due.into()
     }
@@ -166,7 +172,9 @@ impl Safeguards {
     /// Queues a checkpoint for the consensus module, unless the last event has one.
     #[cold]
     pub(super) fn checkpoint(&mut self, state: &mut ServiceState, service: &dyn ClusteredService) {
-        self.checkpoint_with(state, |this, state| this.state_digest(state, service));
+        timed(SlowKind::Digest, state, |state| {
+            self.checkpoint_with(state, |this, state| this.state_digest(state, service))
+        });
     }
 
     fn checkpoint_with(

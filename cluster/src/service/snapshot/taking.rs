@@ -3,9 +3,11 @@
 
 use std::iter;
 
+use taranis_runtime::invoker::SlowKind;
 use taranis_runtime::{cycle::Cycle, io::BlockingOps, sbe::Message as _};
 
 use super::{Pieces, Snapshot, SnapshotWriter, pace::Pace};
+use crate::service::stopwatch::timed;
 use crate::{
     archive_ops::{
         login::ArchiveLogin,
@@ -131,9 +133,8 @@ impl Snapshots {
                 return Ok(1);
             }
             let _guard = state.panics().guard_snapshot(at.timestamp);
-            return self
-                .begin(at, state, safeguards, service, cycle)
-                .map(|()| 1);
+            let begin = |state: &mut _| self.begin(at, state, safeguards, service, cycle);
+            return timed(SlowKind::Snapshot, state, begin).map(|()| 1);
         };
         let at = taking.at;
         let _guard = state.panics().guard_snapshot(at.timestamp);
@@ -143,7 +144,9 @@ impl Snapshots {
             // The consensus module has abandoned the snapshot and requested a new log join.
             Err(OVERTAKEN.into())
         } else {
-            taking.step(state, service, cycle)
+            timed(SlowKind::Snapshot, state, |state| {
+                taking.step(state, service, cycle)
+            })
         };
         match step {
             Ok(Step::InProgress(pieces)) => return Ok(pieces),
@@ -216,7 +219,6 @@ impl Snapshots {
         let rate = context.snapshot_rate.0;
         let pieces: Pieces = Box::new(
             section(state, safeguards, service, at)
-                .into_iter()
                 .map(Ok)
                 .chain(pieces),
         );
@@ -325,16 +327,16 @@ fn section(
     safeguards: &Safeguards,
     service: &dyn ClusteredService,
     at: At,
-) -> Vec<Vec<u8>> {
+) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
     let convention = state.convention();
     let mark = |mark| at.mark(SERVICE_TYPE, mark, convention);
     let mut pieces = vec![mark(SnapshotMark::Begin)];
     pieces.extend(state.sessions().snapshot().map(|session| session.to_vec()));
     let kept = state.kept_answers().snapshot();
     pieces.extend(kept.map(|answers| answers.to_vec()));
-    (state.kept_outcomes()).snapshot(|record| pieces.push(record.to_vec()));
-    pieces.extend(state.output().on_snapshot());
-    pieces.extend(safeguards.types_for_snapshot(state, service));
-    pieces.push(mark(SnapshotMark::End));
-    pieces
+    let outcomes = state.kept_outcomes().snapshot();
+    let mut rest = Vec::from_iter(state.output().on_snapshot());
+    rest.extend(safeguards.types_for_snapshot(state, service));
+    rest.push(mark(SnapshotMark::End));
+    pieces.into_iter().chain(outcomes).chain(rest)
 }

@@ -34,6 +34,7 @@ use crate::{
         panics::Panics,
         recovery::RecoveryState,
         session::{MOCKED_OFFER, Sending, Sessions},
+        stopwatch::Stopwatch,
         typed::{Attempts, Conversions, Helper},
     },
     storage::mark::ClusterMark,
@@ -49,6 +50,7 @@ pub(crate) struct ServiceState {
     /// The digest of the service's output.
     answers: OutputDigest,
     helper: Helper,
+    stopwatch: Stopwatch,
     validator: Validator,
     /// Whether responses go to clients. They do on a leader, unless it is replayed offline.
     has_clients: bool,
@@ -119,6 +121,7 @@ impl ServiceState {
             module,
             answers: OutputDigest::default(),
             helper: Helper::new(attempts),
+            stopwatch: Stopwatch::default(),
             validator: Validator::default(),
             has_clients: false,
             kept: KeptAnswers::default(),
@@ -180,6 +183,11 @@ impl ServiceState {
     #[inline]
     pub(super) const fn helper(&mut self) -> &mut Helper {
         &mut self.helper
+    }
+
+    #[inline]
+    pub(super) const fn stopwatch(&mut self) -> &mut Stopwatch {
+        &mut self.stopwatch
     }
 
     pub(super) const fn set_validator(&mut self, validator: Validator) {

@@ -2,6 +2,7 @@
 
 mod commands;
 mod protocol;
+mod slow;
 mod status;
 
 use std::{

@@ -41,8 +41,7 @@ impl ExclusivePublication {
             return Ok(position);
         }
         let offered = self.appender.offer_slowly(message, limit);
-        self.facts.wake_consumers();
-        offered
+        self.facts.noticed(offered, limit)
     }
 
     /// Like [`ExclusivePublication::offer`], but `supplier` provides the reserved value of each
@@ -58,8 +57,7 @@ impl ExclusivePublication {
     ) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let offered = self.appender.offer_with(message, limit, supplier);
-        self.facts.wake_consumers();
-        offered
+        self.facts.noticed(offered, limit)
     }
 
     /// Appends several parts as one message.
@@ -70,8 +68,7 @@ impl ExclusivePublication {
     pub fn offer_parts(&mut self, parts: &[&[u8]]) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let offered = self.appender.offer_parts(parts, limit, None);
-        self.facts.wake_consumers();
-        offered
+        self.facts.noticed(offered, limit)
     }
 
     /// Appends the first messages of `messages`, each as a message of its own, and returns how many
@@ -101,8 +98,7 @@ impl ExclusivePublication {
     pub fn offer_batch(&mut self, messages: &[impl AsRef<[u8]>]) -> Result<usize, Refused> {
         let limit = self.facts.open_limit()?;
         let offered = self.appender.offer_batch(messages, limit);
-        self.facts.wake_consumers();
-        offered
+        self.facts.noticed(offered, limit)
     }
 
     /// Sets whether messages are padded to datagrams of equal length while the driver's sender is
@@ -131,7 +127,8 @@ impl ExclusivePublication {
     #[inline]
     pub fn try_claim(&mut self, length: usize) -> Result<Claim<'_>, Refused> {
         let limit = self.facts.open_limit()?;
-        self.facts.waking(self.appender.try_claim(length, limit))
+        self.facts
+            .waking(self.appender.try_claim(length, limit), limit)
     }
 
     /// Appends a padding frame with `length` bytes after its header. Subscribers skip padding.
@@ -141,8 +138,7 @@ impl ExclusivePublication {
     pub fn append_padding(&mut self, length: usize) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let appended = self.appender.append_padding(length, limit);
-        self.facts.wake_consumers();
-        appended
+        self.facts.noticed(appended, limit)
     }
 
     /// Appends a block of complete frames, whose headers must already match this stream and its
@@ -153,8 +149,7 @@ impl ExclusivePublication {
     pub fn offer_block(&mut self, block: &[u8]) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let offered = self.appender.offer_block(block, limit);
-        self.facts.wake_consumers();
-        offered
+        self.facts.noticed(offered, limit)
     }
 
     /// Returns the term space into which the next `length` bytes of frames are read from a file.

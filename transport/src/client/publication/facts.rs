@@ -179,17 +179,28 @@ impl PublicationInfo {
         })
     }
 
-    /// Makes a claim wake the driver when it ends, or wakes the driver now if it was refused.
+    /// Makes a claim wake the driver when it ends, or reports its refusal at `limit`.
     #[inline]
     pub(super) fn waking<'a>(
         &'a self,
         claim: Result<Claim<'a>, Refused>,
+        limit: i64,
     ) -> Result<Claim<'a>, Refused> {
-        let claim = claim.inspect_err(|_| self.wake_consumers())?;
+        let claim = claim.inspect_err(|it| self.append_waker.on_refusal(*it, limit))?;
         Ok(claim.with_append_waker(&self.append_waker))
     }
 
-    /// Makes sure that the driver notices an offer.
+    /// Makes sure that the driver notices what is new after an offer with this limit.
+    #[inline]
+    pub(super) fn noticed<T>(&self, offered: Result<T, Refused>, limit: i64) -> Result<T, Refused> {
+        match &offered {
+            Ok(_) => self.wake_consumers(),
+            Err(refused) => self.append_waker.on_refusal(*refused, limit),
+        }
+        offered
+    }
+
+    /// Makes sure that the driver notices an append.
     #[inline]
     pub(super) fn wake_consumers(&self) {
         self.append_waker.wake_consumers();

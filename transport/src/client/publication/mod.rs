@@ -37,9 +37,9 @@ impl Publication {
     /// succeed.
     #[inline]
     pub fn offer(&self, message: &[u8]) -> Result<i64, Refused> {
-        let offered = self.appender.offer(message, self.facts.open_limit()?);
-        self.facts.wake_consumers();
-        offered
+        let limit = self.facts.open_limit()?;
+        let offered = self.appender.offer(message, limit);
+        self.facts.noticed(offered, limit)
     }
 
     /// Like [`Publication::offer`], but `supplier` provides the reserved value of each frame.
@@ -54,8 +54,7 @@ impl Publication {
     ) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let offered = self.appender.offer_with(message, limit, supplier);
-        self.facts.wake_consumers();
-        offered
+        self.facts.noticed(offered, limit)
     }
 
     /// Appends several parts as one message.
@@ -66,8 +65,7 @@ impl Publication {
     pub fn offer_parts(&self, parts: &[&[u8]]) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let offered = self.appender.offer_parts(parts, limit, None);
-        self.facts.wake_consumers();
-        offered
+        self.facts.noticed(offered, limit)
     }
 
     /// Claims space for a single-frame message, to be written in place. Dropping the claim without
@@ -77,8 +75,9 @@ impl Publication {
     /// As [`Publication::offer`].
     #[inline]
     pub fn try_claim(&self, length: usize) -> Result<Claim<'_>, Refused> {
-        let claim = self.appender.try_claim(length, self.facts.open_limit()?);
-        self.facts.waking(claim)
+        let limit = self.facts.open_limit()?;
+        self.facts
+            .waking(self.appender.try_claim(length, limit), limit)
     }
 
     /// Returns the position after everything that any publisher has appended or claimed, or `None`
@@ -135,7 +134,7 @@ pub fn offer_with_reserved_value(
     value: i64,
 ) -> Result<i64, Refused> {
     let Publication { facts, appender } = publication;
-    let offered = appender.offer_parts(parts, facts.open_limit()?, Some(&mut |_| value));
-    facts.wake_consumers();
-    offered
+    let limit = facts.open_limit()?;
+    let offered = appender.offer_parts(parts, limit, Some(&mut |_| value));
+    facts.noticed(offered, limit)
 }

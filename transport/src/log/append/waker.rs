@@ -9,7 +9,7 @@ use std::sync::{
 use taranis_runtime::{mem::Word64, wakers::RemoteWaker};
 
 use super::notice::AppendNotice;
-use crate::cnc::notifications::Notifier;
+use crate::{cnc::notifications::Notifier, log::Refused};
 
 /// Wakes the driver to send appended data. For IPC, where the driver has nothing to send, it wakes
 /// only those driver threads that also run subscribers.
@@ -21,6 +21,8 @@ pub(crate) struct AppendWaker {
     /// Zero while none of the threads that `remote_waker` would wake is parked.
     sleepers: Word64,
     is_ipc: bool,
+    /// The position limit that has last refused an offer.
+    refused_at: Word64,
 }
 
 impl AppendWaker {
@@ -37,11 +39,25 @@ impl AppendWaker {
             remote_waker,
             sleepers: sleepers.unwrap_or_else(|| Word64::alone(0)),
             is_ipc,
+            refused_at: Word64::alone(-1),
         }
     }
 
-    /// Makes sure that the driver notices an append. A failed offer calls this too, because the
-    /// publisher may be waiting for a parked thread.
+    /// Makes sure that the driver notices a refusal that is news: the padding at the end of a term, or that the
+    /// publisher has reached a limit. Subscribers wake the driver as they make room.
+    #[cold]
+    pub(crate) fn on_refusal(&self, refused: Refused, limit: i64) {
+        // Relaxed: a race costs one more wake-up.
+        let is_new_limit = self.refused_at.load_relaxed() != limit;
+        if refused == Refused::AdminAction {
+            self.wake_consumers();
+        } else if is_new_limit {
+            self.refused_at.store_release(limit);
+            self.wake_consumers();
+        }
+    }
+
+    /// Makes sure that the driver notices an append.
     #[inline]
     pub(crate) fn wake_consumers(&self) {
         // A CPU fence would cost more than the append. Without it, this can miss a thread that is

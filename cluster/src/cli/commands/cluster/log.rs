@@ -151,7 +151,7 @@ fn position(text: &str) -> Result<i64, &'static str> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Time {
+pub(super) enum Time {
     Cluster(i64),
     EpochMs(i64),
 }
@@ -169,7 +169,7 @@ fn parse_date(text: &str) -> Option<i64> {
     is_in_ms.then(|| at.unix_timestamp() * 1_000 + i64::from(at.millisecond()))
 }
 
-fn time_at(text: &str, now_ms: i64) -> Result<Time, &'static str> {
+pub(super) fn time_at(text: &str, now_ms: i64) -> Result<Time, &'static str> {
     let is_compact_date = |(year, rest): (&str, &str)| {
         let day = |(month, day)| parse_date(&format!("{year}-{month}-{day} 00:00:00"));
         // Hours, minutes and seconds may follow.

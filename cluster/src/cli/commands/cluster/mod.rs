@@ -14,6 +14,7 @@ mod new_nodes;
 mod remote;
 mod roster;
 mod scrub;
+mod slow;
 mod status;
 mod transfer;
 
@@ -46,6 +47,8 @@ enum Sub {
     Init(init::Init),
     /// Show the role, position and health of every member, from any machine.
     Status(status::Status),
+    /// Show the slowest recent commits and duty cycles of every member, and their causes.
+    Slow(slow::Slow),
     /// Show a node's role, term, commit position and snapshot count, or a backup's progress.
     Describe(inspect::Describe),
     /// List all members, as one node sees them.
@@ -166,6 +169,7 @@ impl Cluster {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         match self.sub {
             Sub::Status(status) => status.run(),
+            Sub::Slow(slow) => slow.run(),
             Sub::InitConfig(init) => init.run(),
             Sub::Install(install) => install.run(),
             Sub::Init(init) => init.run(),

@@ -15,7 +15,7 @@ use crate::{
         remote::{Remote, RemoteContext},
     },
     client::ENDPOINTS_VARIABLE,
-    node::{NodeError, NodeSettings},
+    node::NodeError,
 };
 
 /// The flags that identify a cluster by its endpoints, and the user.
@@ -73,7 +73,7 @@ impl RemoteFlags {
     /// Returns whether this command encrypts its traffic.
     pub(super) fn is_encrypted(&self) -> Result<bool, NodeError> {
         let mut context = RemoteContext::default();
-        context.encrypt_like(&self.encryption()?)?;
+        context.encrypt_like(&self.cluster.encryption()?)?;
         Ok(context.encryption.is_some())
     }
 
@@ -83,24 +83,13 @@ impl RemoteFlags {
         context.reply_endpoint = self.reply_endpoint;
         context.stream_id = self.admin_stream_id.unwrap_or(context.stream_id);
         context.cluster_id = cluster_id;
-        context.encrypt_like(&self.encryption()?)?;
+        context.encrypt_like(&self.cluster.encryption()?)?;
         let given = self.cluster.credentials(CREDENTIALS_VARIABLE)?;
         context.credentials = given.map_or_else(credentials_of_variable, Ok)?;
         // A signal must not end the process before the driver's directory is deleted.
         let signals =
             Signals::take_over().map_err(|cause| NodeError::system("signal handlers", cause))?;
         Remote::connect(context, signals)
-    }
-
-    /// Returns settings with only the `[encryption]` section. The other variables may describe a
-    /// node on the same machine.
-    fn encryption(&self) -> Result<NodeSettings, NodeError> {
-        let lookup = |name: &str| {
-            system_environment(name).filter(|_| name.starts_with("TARANIS_ENCRYPTION"))
-        };
-        let mut settings = NodeSettings::load(&[], lookup, &[])?;
-        self.cluster.encrypt(&mut settings)?;
-        Ok(settings)
     }
 }
 

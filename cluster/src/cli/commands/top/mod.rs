@@ -32,6 +32,7 @@ use crate::{
         stat::{DriverDirFlag, confirmed_sample, driver_dir, other_drivers, status_of},
     },
     node::{NodeError, metrics::agents::AgentTable},
+    timings::stages::StageTimes,
 };
 use picture::{Observation, Picture};
 use terminal::Terminal;
@@ -45,7 +46,7 @@ const POLL_INTERVAL_NS: i64 = 100_000_000;
 /// Keys: 1 to 7 or Tab select a pane, s sorts by the next column, r reverses the order, / filters,
 /// the arrows scroll, and q quits. Without a terminal, the command prints a single report.
 ///
-/// With tuning.stage_histograms, the pane `stages` shows where a commit's time goes on the leader.
+/// The pane `slow` has the slowest recent events, and `stages` shows where a commit's time goes on the leader.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis top --dir /dev/shm/aeron-0 --marks node-0/cluster")]
 pub(crate) struct Top {
@@ -131,8 +132,19 @@ impl Top {
 
     fn observe(&self, sample: Sample) -> Result<Observation, NodeError> {
         let table = AgentTable::open(&driver_dir(self.place.dir.clone())?);
-        let agents = table.map(|it| it.read()).unwrap_or_default();
-        Ok(Observation { sample, agents })
+        let timings = table
+            .as_ref()
+            .map(|it| it.timings.clone())
+            .unwrap_or_default();
+        Ok(Observation {
+            sample,
+            agents: table.map(|it| it.read()).unwrap_or_default(),
+            findings: timings.findings(),
+            stages: timings
+                .stages()
+                .filter(|it| it.owner().is_some())
+                .map(|it| StageTimes::of(it.buckets())),
+        })
     }
 
     fn picture(

@@ -20,12 +20,10 @@ use crate::{
         local::Condition,
         output::{bytes, time},
     },
-    node::{
-        NodeError,
-        metrics::{
-            agents::AgentTimes,
-            stages::{StageId, StageTimes},
-        },
+    node::{NodeError, metrics::agents::AgentTimes},
+    timings::{
+        Finding,
+        stages::{STAGES, StageTimes},
     },
 };
 
@@ -38,6 +36,8 @@ const ALARM: Style = Style::new().red().bold();
 pub(super) struct Observation {
     pub(super) sample: Sample,
     pub(super) agents: Vec<AgentTimes>,
+    pub(super) findings: Vec<Finding>,
+    pub(super) stages: Option<StageTimes>,
 }
 
 #[derive(Debug)]
@@ -49,19 +49,20 @@ pub(super) struct Picture {
 
 impl Picture {
     pub(super) fn new(before: &Observation, now: &Observation, seen: Vec<DistinctError>) -> Self {
-        let (agents, now) = ([&*before.agents, &now.agents], &now.sample);
-        let before = &before.sample;
-        let change = Change { before, now };
+        let change = Change {
+            before: &before.sample,
+            now: &now.sample,
+        };
         Self {
             heading: change.heading(),
             panes: [
                 change.streams(),
                 change.recordings(),
-                cycles(now),
+                slow(&now.findings),
                 errors(seen),
                 change.counters(),
-                change.agents(agents),
-                change.stages(),
+                change.agents([&before.agents, &now.agents]),
+                stages(before.stages.as_ref(), now.stages.as_ref()),
             ],
         }
     }
@@ -196,7 +197,6 @@ impl Change<'_> {
     }
 
     fn agents(&self, [before, now]: [&[AgentTimes]; 2]) -> Pane {
-        let duration = |ns| Field::number(Some(ns), |ns| time(ns.unsigned_abs()));
         let row = |(at, it): (usize, &AgentTimes)| {
             let busy = self.rate(before.get(at).map(|it| it.busy_ns), it.busy_ns);
             vec![
@@ -212,40 +212,6 @@ impl Change<'_> {
             name: "agents",
             heads: &["BUSY", "TOTAL", "LONGEST", "OVER 10MS", "ROLE", "THREAD"],
             rows: now.iter().enumerate().map(row).collect(),
-        }
-    }
-
-    /// Builds a row for each stage in the last interval, and then one since the member's start.
-    fn stages(&self) -> Pane {
-        let [before, now] = [self.before, self.now].map(StageTimes::of_counters);
-        let row = |id: &StageId, period, times: StageTimes| {
-            let bound = |quantile| Field::number(times.bound_ns(quantile), StageTimes::bound_text);
-            let mean_ns = times.mean_ns().map(u64::cast_signed);
-            vec![
-                Field::text(id.name()),
-                Field::text(period),
-                Field::count(times.samples().cast_signed()),
-                Field::number(mean_ns, |ns| time(ns.unsigned_abs())),
-                bound(0.5),
-                bound(0.99),
-                bound(0.999),
-                bound(1.0),
-                Field::id(id.cluster_id),
-                Field::id(id.member_id),
-            ]
-        };
-        let recent = now.iter().map(|(id, times)| {
-            let added = before.get(id).map_or(*times, |it| times.since(it));
-            row(id, "interval", added)
-        });
-        let totals = now.iter().map(|(id, times)| row(id, "total", *times));
-        Pane {
-            name: "stages",
-            heads: &[
-                "STAGE", "PERIOD", "SAMPLES", "MEAN", "P50", "P99", "P99.9", "MAX", "CLUSTER",
-                "MEMBER",
-            ],
-            rows: recent.chain(totals).collect(),
         }
     }
 
@@ -266,29 +232,56 @@ impl Change<'_> {
     }
 }
 
-/// Builds the duty cycle pane. Each agent has two counters whose labels begin with its name: its
-/// maximum cycle time, and the number of cycles that exceeded the threshold.
-fn cycles(sample: &Sample) -> Pane {
-    let row = |longest: &Reading| {
-        let (agent, rest) = longest.label.split_once(" max cycle time")?;
-        let begin = format!("{agent} work cycle");
-        let is_its = |it: &&Reading| {
-            it.label.starts_with(&begin) && (it.type_id == type_id::SYSTEM || it.key == longest.key)
-        };
-        let over = sample.counters.iter().find(is_its);
-        let threshold = over.and_then(|it| it.label.split_once("threshold=")?.1.split(' ').next());
-        let whose = rest.split_once(" - ").map_or("", |(_, whose)| whose);
-        Some(vec![
-            Field::number(Some(longest.value), |ns| time(ns.unsigned_abs())),
-            Field::count(over.map(|it| it.value)),
-            Field::text(threshold.unwrap_or("-")),
-            Field::text(format!("{agent} {whose}")),
-        ])
+fn duration(ns: i64) -> Field {
+    Field::number(Some(ns), |ns| time(ns.unsigned_abs()))
+}
+
+fn slow(findings: &[Finding]) -> Pane {
+    let row = |Finding { entry, cause }: &Finding| {
+        vec![
+            duration(entry.took_ns),
+            Field::number(Some(entry.ended_ns / 1_000_000), |ms| {
+                format!("{:.23}", date::text(ms))
+            }),
+            Field::text(cause),
+        ]
     };
     Pane {
-        name: "cycles",
-        heads: &["LONGEST", "TOO LONG", "THRESHOLD", "AGENT"],
-        rows: sample.counters.iter().filter_map(row).collect(),
+        name: "slow",
+        heads: &["TOOK", "ENDED (UTC)", "CAUSE"],
+        rows: findings.iter().take(20).map(row).collect(),
+    }
+}
+
+/// Builds a row for each stage in the last interval, and then one since the member's start.
+fn stages(before: Option<&StageTimes>, now: Option<&StageTimes>) -> Pane {
+    let mut rows = Vec::new();
+    for (period, before) in [("interval", before), ("total", None)] {
+        let Some(now) = now else { break };
+        let mut times = StageTimes::default();
+        times.add_between(before, now);
+        for (name, it) in STAGES.into_iter().zip(&times.0) {
+            let quantiles = [0.5, 0.99, 0.999, 1.0].map(|quantile| it.value_at_quantile(quantile));
+            let figure = |ns: u64| {
+                Field::number((!it.is_empty()).then_some(ns.cast_signed()), |ns| {
+                    time(ns.unsigned_abs())
+                })
+            };
+            let first = [
+                Field::text(name),
+                Field::text(period),
+                Field::count(it.len().cast_signed()),
+                figure(it.mean() as u64),
+            ];
+            rows.push(first.into_iter().chain(quantiles.map(figure)).collect());
+        }
+    }
+    Pane {
+        name: "stages",
+        heads: &[
+            "STAGE", "PERIOD", "SAMPLES", "MEAN", "P50", "P99", "P99.9", "MAX",
+        ],
+        rows,
     }
 }
 

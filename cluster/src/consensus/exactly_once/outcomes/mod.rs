@@ -4,7 +4,9 @@
 //! Beyond a limit, a caller's oldest outcomes shrink to one flag each, which says whether the request was
 //! rejected.
 
-use std::{collections::VecDeque, iter};
+use std::{collections::VecDeque, iter, mem, sync::Arc};
+
+use taranis_runtime::sbe::Message as _;
 
 use super::directory::{Directory, Entry};
 use crate::consensus::{
@@ -99,12 +101,27 @@ struct Chunk {
     /// The cluster time of the last request.
     time: i64,
     bytes: Vec<u8>,
+    /// The bytes, in place of those, once the chunk is full and a snapshot has shared it.
+    shared: Option<Arc<Vec<u8>>>,
 }
 
 impl Chunk {
+    const fn new(first: i64, time: i64, bytes: Vec<u8>) -> Self {
+        Self {
+            first,
+            time,
+            bytes,
+            shared: None,
+        }
+    }
+
+    fn records(&self) -> &[u8] {
+        self.shared.as_deref().unwrap_or(&self.bytes)
+    }
+
     /// Returns the outcomes with the numbers of their requests.
     fn outcomes(&self) -> impl Iterator<Item = (i64, Outcome<'_>)> {
-        let (mut rest, mut number, mut timestamp) = (&*self.bytes, self.first - 1, 0);
+        let (mut rest, mut number, mut timestamp) = (self.records(), self.first - 1, 0);
         iter::from_fn(move || {
             loop {
                 let kind;
@@ -159,10 +176,13 @@ impl Kept {
     }
 
     fn drop_chunk(&mut self, spares: &mut Vec<Vec<u8>>) {
-        let Some(Chunk { mut bytes, .. }) = self.chunks.pop_front() else {
+        let Some(chunk) = self.chunks.pop_front() else {
             return;
         };
-        self.length -= bytes.len();
+        self.length -= chunk.records().len();
+        let Some(mut bytes) = chunk.shared.map_or(Some(chunk.bytes), Arc::into_inner) else {
+            return;
+        };
         if spares.len() < SPARES_MAX && bytes.capacity() <= 2 * CHUNK {
             bytes.clear();
             spares.push(bytes);
@@ -198,18 +218,17 @@ impl KeptOutcomes {
         let time = time.unwrap_or_else(|| stamp_of(*count, position));
         (self.current, self.timestamp) = (Some((session, position)), time);
         if data.chunks.back().is_none_or(|it| it.bytes.len() >= CHUNK) {
-            let bytes = self.spares.pop();
-            data.chunks.push_back(Chunk {
-                first: *count,
-                time,
-                bytes: bytes.unwrap_or_else(|| Vec::with_capacity(2 * CHUNK)),
-            });
+            let bytes = self
+                .spares
+                .pop()
+                .unwrap_or_else(|| Vec::with_capacity(2 * CHUNK));
+            data.chunks.push_back(Chunk::new(*count, time, bytes));
         }
         let Some(chunk) = data.chunks.back_mut() else {
             return;
         };
         let before = chunk.bytes.len();
-        if std::mem::replace(&mut chunk.time, time) != time || before == 0 {
+        if mem::replace(&mut chunk.time, time) != time || before == 0 {
             chunk.bytes.push(TIME);
             chunk.bytes.extend_from_slice(&time.to_le_bytes());
         }
@@ -351,28 +370,48 @@ impl KeptOutcomes {
         all.skip_while(move |(number, _)| *number < wanted)
     }
 
-    /// Passes the snapshot records to `write`. Each caller has at least one.
-    pub(crate) fn snapshot(&self, mut write: impl FnMut(OutcomesRecord<'_>)) {
-        for (session, caller) in self.callers.iter() {
-            let mut write = |first, time, part: &[u8]| {
-                write(OutcomesRecord {
-                    cluster_session_id: session,
-                    caller: caller.id,
-                    count: caller.count,
+    /// Returns the snapshot records of the present outcomes, which are encoded as they are taken. Each caller has at
+    /// least one. Only the flags and the last chunk of each caller are copied now.
+    pub(crate) fn snapshot(&mut self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
+        let mut runs = Vec::new();
+        for session in Vec::from_iter(self.callers.iter().map(|it| it.0)) {
+            let Some(Entry { id, count, data }) = self.callers.of_session_mut(session) else {
+                continue;
+            };
+            let record = |first, time| OutcomesRecord {
+                cluster_session_id: session,
+                caller: *id,
+                count: *count,
+                first,
+                time,
+                part: &[],
+            };
+            let flags = data.flags.iter().map(|it| u8::from(*it));
+            runs.push((record(FLAGS, 0), Arc::new(flags.collect())));
+            let last = data.chunks.len().saturating_sub(1);
+            for (
+                at,
+                Chunk {
                     first,
                     time,
-                    part,
-                });
-            };
-            let flags: Vec<u8> = caller.data.flags.iter().map(|it| u8::from(*it)).collect();
-            let parts = flags
-                .chunks(PART_MAX)
-                .chain(flags.is_empty().then_some(&[][..]));
-            parts.for_each(|part| write(FLAGS, 0, part));
-            for Chunk { first, time, bytes } in &caller.data.chunks {
-                (bytes.chunks(PART_MAX)).for_each(|part| write(*first, *time, part));
+                    bytes,
+                    shared,
+                },
+            ) in data.chunks.iter_mut().enumerate()
+            {
+                let bytes = match at == last {
+                    true => Arc::new(bytes.clone()),
+                    false => Arc::clone(shared.get_or_insert_with(|| Arc::new(mem::take(bytes)))),
+                };
+                runs.push((record(*first, *time), bytes));
             }
         }
+        runs.into_iter().flat_map(|(record, bytes)| {
+            (0..bytes.len().max(1)).step_by(PART_MAX).map(move |at| {
+                let part = &bytes[at..bytes.len().min(at + PART_MAX)];
+                OutcomesRecord { part, ..record }.to_vec()
+            })
+        })
     }
 
     pub(crate) fn load(&mut self, record: &OutcomesRecord<'_>) {
@@ -387,10 +426,9 @@ impl KeptOutcomes {
             match kept.chunks.back_mut() {
                 _ if first == FLAGS => kept.flags.extend(part.iter().map(|it| *it != 0)),
                 Some(chunk) if chunk.first == first => chunk.bytes.extend_from_slice(part),
-                _ => {
-                    let bytes = part.to_vec();
-                    kept.chunks.push_back(Chunk { first, time, bytes });
-                }
+                _ => kept
+                    .chunks
+                    .push_back(Chunk::new(first, time, part.to_vec())),
             }
         });
     }

@@ -1,4 +1,4 @@
-use taranis_runtime::{sbe::Message as _, testing::allocations};
+use taranis_runtime::testing::allocations;
 
 use super::{AnswerKind::*, *};
 
@@ -66,10 +66,24 @@ fn check(kept: &KeptOutcomes, session: i64, wanted: i64) -> [i64; 3] {
     [all[0].0, whole, all[all.len() - 1].0]
 }
 
-fn records(kept: &KeptOutcomes) -> Vec<Vec<u8>> {
-    let mut records = Vec::new();
-    kept.snapshot(|record| records.push(record.to_vec()));
-    records
+fn records(kept: &mut KeptOutcomes) -> Vec<Vec<u8>> {
+    kept.snapshot().collect()
+}
+
+#[test]
+fn a_snapshot_shares_the_outcomes_and_keeps_those_of_its_moment() {
+    let mut kept = bound(Limits::default());
+    apply(&mut kept, 1, 1..=10_000);
+    let (expected, snapshot) = (records(&mut kept), kept.snapshot());
+    let chunks = &kept.callers.of_session(1).unwrap().data.chunks;
+    let holders = chunks
+        .iter()
+        .filter_map(|it| Some(Arc::strong_count(it.shared.as_ref()?)));
+    assert_eq!(Vec::from_iter(holders), vec![2; chunks.len() - 1]);
+    assert!(chunks.len() > 10);
+    kept.on_received(1, 9_000);
+    apply(&mut kept, 1, 10_001..=20_000);
+    assert!(snapshot.eq(expected));
 }
 
 #[test]
@@ -184,7 +198,7 @@ fn a_member_that_starts_from_a_snapshot_goes_on_like_the_others() {
         limits: SMALL,
         ..KeptOutcomes::default()
     };
-    for record in records(&kept) {
+    for record in records(&mut kept) {
         loaded.load(&OutcomesRecord::decode(&record).unwrap());
     }
     for it in [&mut kept, &mut loaded] {
@@ -192,5 +206,5 @@ fn a_member_that_starts_from_a_snapshot_goes_on_like_the_others() {
         apply(it, 2, 1..=10);
     }
     assert_eq!(check(&loaded, 1, 1), check(&kept, 1, 1));
-    assert_eq!(records(&loaded), records(&kept));
+    assert_eq!(records(&mut loaded), records(&mut kept));
 }

@@ -11,6 +11,8 @@
 //! **Zeros go only to pages after all frames that the writer has taken, and the writer takes no frame
 //! that would reach a step in flight.** The gap exists only when zeros begin or were outrun.
 
+mod bandwidth;
+
 use std::{io::ErrorKind, mem, ops::Range, path::Path, sync::LazyLock};
 
 use taranis_runtime::{
@@ -18,6 +20,7 @@ use taranis_runtime::{
     mem::Region,
 };
 
+use self::bandwidth::Bandwidth;
 use super::pages::PAGE;
 use crate::{
     catalog::Recording,
@@ -30,9 +33,8 @@ const STEP_MAX: i64 = 512 << 10;
 /// The number of steps that the zeros may be ahead.
 const LEAD: i64 = 8;
 /// The most zeros per second, in bytes.
-const RATE: i64 = 32 << 20;
-/// Each write of up to this length pays for this many zeros. Longer writes share their journal commit
-/// among so many frames that zeros would cost more than they save.
+const RATE: i64 = 256 << 20;
+/// Each write pays for twice its length in zeros, and for at least this many.
 const SMALL_WRITE: i64 = 16 << 10;
 /// The number of small writes that pay for none, so that a short recording gets no zeros.
 const SHORT_RECORDING: i64 = 128;
@@ -104,8 +106,9 @@ pub(super) struct Zeros {
     step: i64,
     zeroed: Range<i64>,
     state: State,
-    /// The number of zeros that small writes have paid for.
+    /// The number of zeros that writes have paid for.
     credit: i64,
+    bandwidth: Bandwidth,
     /// The earliest time of the next step.
     due_ns: i64,
     /// Whether frames were written in this duty cycle. Only then does a step begin, so that zeros need
@@ -140,6 +143,7 @@ impl Zeros {
             zeroed: 0..0,
             state: State::Idle,
             credit: -SHORT_RECORDING * SMALL_WRITE,
+            bandwidth: Bandwidth::default(),
             due_ns: i64::MIN,
             has_new_frames: false,
         }
@@ -169,9 +173,9 @@ impl Zeros {
     /// Notes a write of frames, and returns whether all of its pages have been written before.
     #[inline]
     pub(super) fn on_write(&mut self, frames: Range<i64>) -> bool {
-        if frames.end - frames.start <= SMALL_WRITE {
-            self.credit = (self.credit + SMALL_WRITE).min(self.step);
-        }
+        let length = frames.end - frames.start;
+        self.credit = (self.credit + SMALL_WRITE.max(2 * length)).min(2 * self.step);
+        self.bandwidth.on_write(length);
         self.has_new_frames = true;
         let new = page_end(frames.start)..page_end(frames.end);
         new.is_empty() || self.zeroed.start <= new.start && new.end <= self.zeroed.end
@@ -188,7 +192,8 @@ impl Zeros {
         files: &mut FileOps,
     ) -> usize {
         let has_new_frames = mem::take(&mut self.has_new_frames);
-        match (self.state, taken.filter(|_| has_new_frames)) {
+        let is_wanted = has_new_frames && self.bandwidth.has_room(now_ns);
+        match (self.state, taken.filter(|_| is_wanted)) {
             (State::Idle, Some(taken)) if self.credit >= self.step && now_ns >= self.due_ns => {
                 // The gap lets the writer go on while the step is in flight.
                 let nearest = page_end(taken) + self.step / 2;
