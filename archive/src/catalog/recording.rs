@@ -163,8 +163,7 @@ impl Recording {
         if self.has_owner_hash() && is_owner(fragment) {
             return self.control_session_id == self.hash_of(fragment);
         }
-        let channel = self.original_channel.as_bytes();
-        fragment.is_empty() || channel.windows(fragment.len()).any(|part| part == fragment)
+        str::from_utf8(fragment).is_ok_and(|it| self.original_channel.contains(it))
     }
 
     /// Stores the hash of the owner that the original channel names, or removes an earlier one. It

@@ -23,8 +23,9 @@ use crate::{
     error::{ErrorCode, Refusal},
 };
 
-/// The maximum number of catalog entries that one listing examines per duty cycle.
-const ENTRIES_PER_TURN: usize = 64;
+/// The most catalog entries that one listing examines per duty cycle, and the most that it sends.
+const ENTRIES_PER_TURN: usize = 1_024;
+const DESCRIPTORS_PER_TURN: i32 = 64;
 
 /// The listings in progress, by control session id. A session may have only one.
 #[derive(Debug, Default)]
@@ -73,8 +74,7 @@ impl Listings {
         Ok(())
     }
 
-    /// Lists recording subscriptions in the order of their creation. All are sent at once, since
-    /// each is a subscription in the driver and there are few of them.
+    /// Lists recording subscriptions in the order of their creation. All are sent at once.
     pub(super) fn list_subscriptions(
         &self,
         client_request: ClientRequest,
@@ -157,7 +157,7 @@ impl Listing {
             session.recording_unknown(self.correlation_id, self.next);
             return false;
         }
-        let mut last = None;
+        let (mut last, left_before) = (None, self.left);
         for recording in catalog.from(self.next).take(ENTRIES_PER_TURN) {
             last = Some(recording.id);
             let mut filter = self.filter.iter();
@@ -167,7 +167,7 @@ impl Listing {
             if self.left == 0 {
                 return false;
             }
-            if !session.has_room() {
+            if !session.has_room() || left_before - self.left == DESCRIPTORS_PER_TURN {
                 self.next = recording.id;
                 return true;
             }

@@ -1,10 +1,11 @@
 //! The recording subscriptions, whose images are recorded (07 §4).
 
-use std::task::Poll;
+use std::{collections::BTreeSet, task::Poll};
 
+use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::idmap::IdMap;
 use taranis_transport::{
-    client::{Aeron, Image, ImageHandlers, Pending, Subscription},
+    client::{Aeron, Image, ImageHandler, ImageHandlers, ImageInfo, Pending, Subscription},
     uri::ChannelUri,
 };
 
@@ -38,15 +39,36 @@ pub(crate) struct RecordingOrder {
     pub(crate) auto_stop: bool,
 }
 
-/// The recording subscriptions, by registration id.
-#[derive(Default)]
+/// The recording subscriptions, by registration id. A feed may have one for each of its instruments, so a duty cycle
+/// visits only those that may have work.
 pub(crate) struct Subscriptions {
     entries: IdMap<Entry>,
+    watched: BTreeSet<i64>,
+    /// The number that the image handlers of each subscription know it by, with its id.
+    ids: IdMap<i64>,
+    next_number: i64,
+    /// For each image that has come or gone, that number, and whether it has come.
+    changes: (Sender<(i64, bool)>, Receiver<(i64, bool)>),
+}
+
+impl Default for Subscriptions {
+    fn default() -> Self {
+        Self {
+            entries: IdMap::new(),
+            watched: BTreeSet::new(),
+            ids: IdMap::new(),
+            next_number: 0,
+            changes: unbounded(),
+        }
+    }
 }
 
 struct Entry {
     order: RecordingOrder,
     key: String,
+    number: i64,
+    /// The number of images that have come and are not taken. A handler may run before its image can be.
+    awaited: i64,
     state: State,
     /// Whether the subscription has stopped recording new images.
     is_stopped: bool,
@@ -90,6 +112,15 @@ impl Entry {
         let mut unrecorded = self.unrecorded.iter();
         !self.is_stopped && self.added().is_some_and(Subscription::has_image_changes)
             || unrecorded.any(|image| has_ended(image) && image.has_data() || image.is_closed())
+    }
+
+    /// Returns whether it has no work until its images change.
+    fn is_at_rest(&self) -> bool {
+        !self.is_adding()
+            && !self.is_stopped
+            && self.awaited <= 0
+            && self.unrecorded.is_empty()
+            && self.compared.is_none()
     }
 
     /// Drains the unrecorded images whose streams have ended, so that the driver can free them.
@@ -148,6 +179,7 @@ impl Entry {
         match &mut self.state {
             State::Added(subscription) if !self.is_stopped => {
                 let image_id = subscription.images().first()?.info().correlation_id();
+                self.awaited -= 1;
                 subscription.take_image(image_id)
             }
             State::Adding(_) | State::Added(_) | State::Failed => None,
@@ -179,7 +211,19 @@ impl Subscriptions {
         }
         let stripped = channel::for_catalog(text)?;
         let recorded = channel::recorded(&uri, stream.location == SourceLocation::Local)?;
-        let handlers = ImageHandlers::default();
+        let number = self.next_number;
+        self.next_number += 1;
+        let [available, unavailable] = [true, false].map(|has_come| {
+            let changes = self.changes.0.clone();
+            // The receiver is gone only if the archive has closed.
+            Some(
+                Box::new(move |_: &ImageInfo| _ = changes.send((number, has_come))) as ImageHandler,
+            )
+        });
+        let handlers = ImageHandlers {
+            available,
+            unavailable,
+        };
         let pending = aeron.async_add_subscription(&recorded.to_string(), stream_id, handlers)?;
         let id = pending.registration_id();
         let entry = Entry {
@@ -191,6 +235,8 @@ impl Subscriptions {
                 auto_stop: stream.auto_stop,
             },
             key,
+            number,
+            awaited: 0,
             state: State::Adding(pending),
             is_stopped: false,
             unrecorded: Vec::new(),
@@ -199,6 +245,8 @@ impl Subscriptions {
             synced_at: None,
         };
         self.entries.insert(id, entry);
+        self.ids.insert(number, id);
+        self.watched.insert(id);
         Ok(id)
     }
 
@@ -258,6 +306,7 @@ impl Subscriptions {
         self.entries.for_each_mut(|id, one| {
             if is_it(id, &one.order) {
                 was_open |= !std::mem::replace(&mut one.is_stopped, true);
+                self.watched.insert(id);
             }
         });
         was_open
@@ -268,24 +317,40 @@ impl Subscriptions {
     pub(super) fn leave_unrecorded(&mut self, id: i64, image: Image) {
         if let Some(entry) = self.entries.get_mut(id) {
             entry.unrecorded.push(image);
+            self.watched.insert(id);
         }
     }
 
+    fn watched(&self) -> impl Iterator<Item = &Entry> {
+        self.watched.iter().filter_map(|id| self.entries.get(*id))
+    }
+
     pub(crate) fn is_busy(&self) -> bool {
-        self.entries.values().any(Entry::is_adding)
+        self.watched().any(Entry::is_adding)
     }
 
     /// Returns whether an image has arrived, or an unrecorded one needs attention.
     pub(crate) fn has_changes(&self) -> bool {
-        self.entries.values().any(Entry::has_changes)
+        !self.changes.1.is_empty() || self.watched().any(Entry::has_changes)
     }
 
     /// Runs one duty cycle. Returns the work count, and the new images.
     pub(super) fn turn(&mut self, sessions: &mut Sessions) -> (usize, Vec<Arrival>) {
         let (mut work, mut images) = (0, Vec::new());
-        self.entries.for_each_mut(|id, one| {
-            work += one.drain_unrecorded() + one.poll_added(id, sessions);
-            images.extend(std::iter::from_fn(|| one.take_arrival(id)));
+        for (number, has_come) in self.changes.1.try_iter() {
+            if let Some(&id) = self.ids.get(number)
+                && let Some(one) = self.entries.get_mut(id)
+            {
+                one.awaited += i64::from(has_come);
+                self.watched.insert(id);
+            }
+        }
+        self.watched.retain(|&id| {
+            self.entries.get_mut(id).is_some_and(|one| {
+                work += one.drain_unrecorded() + one.poll_added(id, sessions);
+                images.extend(std::iter::from_fn(|| one.take_arrival(id)));
+                !one.is_at_rest()
+            })
         });
         (work + images.len(), images)
     }
@@ -294,8 +359,15 @@ impl Subscriptions {
     /// still being added is kept until its request has been answered.
     pub(super) fn drop_stopped(&mut self, is_in_use: impl Fn(i64) -> bool) -> usize {
         let count = self.entries.len();
-        self.entries
-            .retain(|id, one| !one.is_stopped || one.is_adding() || is_in_use(id));
+        self.watched.retain(|&id| {
+            let is_over = |one: &&Entry| one.is_stopped && !one.is_adding() && !is_in_use(id);
+            let Some(number) = self.entries.get(id).filter(is_over).map(|it| it.number) else {
+                return true;
+            };
+            self.ids.remove(number);
+            self.entries.remove(id);
+            false
+        });
         count - self.entries.len()
     }
 }
