@@ -400,7 +400,7 @@ fn a_zeroed_sector_with_the_last_checksum_does_not_hide_synced_frames() {
     }
 }
 
-/// A synced write stays within one term and 1 MiB, and starts only after the previous one has completed.
+/// A synced write stays within one term and 4 MiB, and starts only after the previous one has completed.
 #[test]
 fn damage_before_the_last_synced_write_does_not_end_a_recording_whose_checksums_are_lost() {
     let zeros = &vec![0; 1_200 << 10];
@@ -419,7 +419,7 @@ fn damage_before_the_last_synced_write_does_not_end_a_recording_whose_checksums_
             &[(8_192, page), (20_480, page)],
             (65, false, 8_192),
         ),
-        ("4m", 1_100, &[(8_192, sector)], (1_100, false, 512)),
+        ("16m", 4_172, &[(8_192, sector)], (4_172, false, 512)),
         // The last write may have been torn.
         ("64k", 64, &[(8_192, sector)], (8, false, 0)),
         ("64k", 80, &[(65_536, page)], (64, false, 0)),
@@ -429,9 +429,9 @@ fn damage_before_the_last_synced_write_does_not_end_a_recording_whose_checksums_
             &[(8_192, page), (69_632, page)],
             (68, false, 4_096),
         ),
-        ("4m", 1_032, &[(8_192, sector)], (8, false, 0)),
+        ("16m", 4_104, &[(8_192, sector)], (8, false, 0)),
         // The gap starts before the last write, and may reach into it.
-        ("4m", 1_220, &[(8_192, zeros)], (8, true, 0)),
+        ("16m", 4_292, &[(8_192, zeros)], (8, true, 0)),
         ("64k", 80, &[(61_440, page), (65_536, page)], (60, true, 0)),
     ];
     let mut wrong = Vec::new();

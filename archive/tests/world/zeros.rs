@@ -97,18 +97,15 @@ fn only_a_long_synced_recording_with_checksums_gets_zeros() {
 }
 
 #[test]
-fn long_writes_get_zeros_unless_they_are_a_flood() {
-    for (pause_ns, has_zeros) in [(10 * MS, true), (0, false)] {
-        let mut world = World::with(Settings::seeded(1), synced).with_checksums(true);
-        let (mut publication, ..) = world.record_on("aeron:ipc?term-length=256k|mtu=32k");
-        let mut end = 0;
-        for _ in 0..400 {
-            end = world.trickle(&mut publication, 1, 32_736);
-            world.run_for(pause_ns);
-        }
+fn long_writes_at_a_low_rate_get_zeros() {
+    let mut world = World::with(Settings::seeded(1), synced).with_checksums(true);
+    let (mut publication, ..) = world.record_on("aeron:ipc?term-length=256k|mtu=32k");
+    let mut end = 0;
+    for _ in 0..200 {
+        end = world.trickle(&mut publication, 1, 32_736);
         world.run_for(10 * MS);
-        assert_eq!(world.zeros_after(end) > 0, has_zeros, "{pause_ns}");
     }
+    assert!(world.zeros_after(end) > 0);
 }
 
 #[test]

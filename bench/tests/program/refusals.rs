@@ -52,7 +52,6 @@ fn a_load_that_could_measure_nothing_is_refused() {
     );
     refused(&["load", "--rate", "5,6,5"], "--rate 5: it is given twice");
     refused(&["load", "--endpoints", "nowhere"], "HOST:PORT");
-    refused(&["load", "--metrics", "nowhere"], "HOST:PORT");
     refused(&["load", "--core", "9999"], "one of this process's cores");
     refused(&["load", "--hex"], "--requests");
     refused(

@@ -72,7 +72,11 @@ impl Finding {
     fn explains(&self, other: &Self) -> bool {
         let shared_ns = (self.entry.ended_ns.min(other.entry.ended_ns))
             .saturating_sub(self.began_ns().max(other.began_ns()));
-        self.rank() > other.rank()
+        // An effect outlasts its cause, although two threads may note the end of one stop in either order.
+        let has_ended =
+            self.entry.ended_ns <= other.entry.ended_ns.saturating_add(other.entry.took_ns / 4);
+        has_ended
+            && self.rank() > other.rank()
             && other.entry.kind != SlowKind::Pause
             && shared_ns > other.entry.took_ns / 2
     }
@@ -117,6 +121,7 @@ mod tests {
         let callback = "the callback of node at log position 96";
         for (others, expected) in [
             (&[][..], &["the member's own disk"][..]),
+            (&[(Callback, 0, 900)], &[callback, "the member's own disk"]),
             (&[(Callback, 0, 240)], &["the member's own disk", callback]),
             (&[(Turn, 0, 490), (Callback, 0, 480)], &[callback; 2]),
             (

@@ -153,6 +153,7 @@ fn a_deployed_node_gets_healthy_and_says_that_it_leads() {
         "\nRECORDING ",
         "\nquorum ",
         "  CAUSE\n",
+        "  conductor  ",
     ] {
         assert!(page.contains(part), "{part}\n{page}");
     }

@@ -88,10 +88,7 @@ fn the_slow_subscriber_is_named(dir: &str) {
 
         let (status, page) = look(dir, "top --interval 1ms");
         assert_eq!(status, 0);
-        assert!(
-            page.contains(&format!("640 B  {who}")) && page.contains("  conductor  "),
-            "{page}"
-        );
+        assert!(page.contains(&format!("640 B  {who}")), "{page}");
         assert!(!page.contains('\x1b'));
 
         let file = format!("{dir}/{folder}/{}.logbuffer", held["registration_id"]);

@@ -5,6 +5,7 @@
 //! crate need it.
 
 pub mod alloc;
+pub mod apart;
 pub mod dir;
 mod duty_cycles;
 pub mod forgetful;

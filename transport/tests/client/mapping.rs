@@ -9,8 +9,9 @@ use taranis_runtime::{
     halt::Halt,
     invoker::Invoker,
     io::{BlockingOpCounter, BlockingWorker, plain::PlainBackend},
+    mem::RegionSource as _,
     mem::{FileRegions, RegionMapper},
-    testing::FreshDir,
+    testing::{FreshDir, apart::OtherProcess},
 };
 use taranis_transport::{
     client::{Connect, Context, Handlers, ImageHandlers},
@@ -90,6 +91,10 @@ fn a_conductor_does_not_map_or_unmap_logs_in_its_own_duty_cycle() {
         .expect("a subscription needs no blocking operation");
     let log = dir.join("publications");
     let of_driver = mappings_below(&log);
+    // After this, the client gets a mapping of its own.
+    for file in std::fs::read_dir(&log).unwrap() {
+        OtherProcess.open(&file.unwrap().path()).unwrap();
+    }
     assert!(
         publication.poll().unwrap().is_none(),
         "the log is not mapped yet"

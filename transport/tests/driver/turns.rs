@@ -39,6 +39,8 @@ pub(crate) struct SteppedDriver {
     pub(crate) scheduler: CountingScheduler,
     turns: u32,
     streams: i32,
+    /// How the client maps log buffers.
+    names: RegionMapper,
     fresh: FreshDir,
     clock: Box<dyn Fn() -> Now>,
 }
@@ -148,6 +150,9 @@ impl SteppedDriver {
             ),
             conductor: invoker(others, backend()),
             client: None,
+            names: RegionMapper::new(std::sync::Arc::new(
+                taranis_runtime::testing::apart::OtherProcess,
+            )),
             allocated: 0,
             scheduler: scheduler.clone(),
             turns: 0,
@@ -176,7 +181,7 @@ impl SteppedDriver {
         });
         self.allocated += counted.here;
         if let Some((_, conductor)) = &mut self.client {
-            conductor.do_cycle((self.clock)(), &RegionMapper::of_files());
+            conductor.do_cycle((self.clock)(), &self.names);
         }
         match self.conductor.cycle().unwrap() {
             CycleStatus::Worked(work) => work,

@@ -47,9 +47,11 @@ pub(crate) struct Subscriptions {
     /// The number that the image handlers of each subscription know it by, with its id.
     ids: IdMap<i64>,
     next_number: i64,
-    /// For each image that has come or gone, that number, and whether it has come.
-    changes: (Sender<(i64, bool)>, Receiver<(i64, bool)>),
+    changes: (Sender<ImageChange>, Receiver<ImageChange>),
 }
+
+/// The number of a subscription, and whether an image has come or else gone.
+type ImageChange = (i64, bool);
 
 impl Default for Subscriptions {
     fn default() -> Self {

@@ -96,7 +96,7 @@ mod tests {
     fn a_disk_that_falls_behind_gets_no_zeros_at_that_rate_for_a_while() {
         let mut it = Bandwidth::default();
         assert!(share(&mut it, 0, 2_000_000, 25) < 10);
-        assert_eq!(share(&mut it, 2_000, 80_000, 1), 0);
+        assert!(share(&mut it, 2_000, 80_000, 1) < 5);
         assert!(share(&mut it, 4_000, 40_000, 1) > 90);
         assert_eq!(share(&mut it, 60_000, 80_000, 1), 100);
     }

@@ -15,7 +15,11 @@ use std::{
     time::Duration,
 };
 
-use taranis_runtime::{clock::Now, sbe::Message as _, signals::Signals};
+use taranis_runtime::{
+    clock::Now,
+    sbe::{Decode as _, Message as _},
+    signals::Signals,
+};
 use taranis_transport::{
     driver::encryption::EncryptionSettings,
     security::Secret,
@@ -30,7 +34,7 @@ use crate::{
     admin::{
         AdminSettings, MS,
         local::{AdminCommand, OperatorError},
-        messages::{Action, Command, Verdict},
+        messages::{Action, Command, TimingQuery, TimingReport, Verdict},
         output::Progress,
     },
     node::{NodeError, NodeSettings, encryption_of_driver},
@@ -364,6 +368,37 @@ impl Remote {
             progress.update(|| crate::admin::local::progress_of(action.name(), written));
             self.poll()?;
         }
+    }
+
+    /// Returns the ids of all members, once those that run have answered.
+    fn member_ids(&mut self, timeout: Duration) -> Result<Vec<i32>, NodeError> {
+        // This drops the reports that have become stale since the last call.
+        self.poll()?;
+        self.await_cluster(Wait::of(timeout))?;
+        self.status(timeout)?;
+        Ok(self.links.member_ids().collect())
+    }
+
+    /// Returns a member's encoded answer, unless it gives none in time.
+    fn ask_timings(
+        &mut self,
+        member_id: i32,
+        mut query: TimingQuery,
+    ) -> Result<Option<Vec<u8>>, NodeError> {
+        let (wait, mut resend) = (Wait::of_ns(OTHERS_NS), Wait::of_ns(-1));
+        self.command_id += 1;
+        while let Some(index) = self.links.index_of(member_id).filter(|_| !wait.is_over()) {
+            let link = self.links.get_mut(index);
+            (query.token, query.id) = (link.token, self.command_id);
+            if TimingReport::decode(&link.timings).is_ok_and(|it| it.id == query.id) {
+                return Ok(Some(std::mem::take(&mut link.timings)));
+            }
+            if resend.is_over() && link.send(&query.to_vec()) {
+                resend = Wait::of_ns(QUERY_INTERVAL_NS);
+            }
+            self.poll()?;
+        }
+        Ok(None)
     }
 
     /// Waits until a majority of the user's endpoints is known to belong to one cluster. A mistyped one may lead

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use taranis_runtime::sbe::{Decode as _, Message as _};
+use taranis_runtime::sbe::Decode as _;
 
-use super::{OTHERS_NS, Remote, Wait, link::QUERY_INTERVAL_NS};
+use super::Remote;
 use crate::{
     admin::{
         messages::{TimingQuery, TimingReport},
@@ -23,8 +23,9 @@ pub(in crate::cli) fn slow_events(
     query: TimingQuery,
     timeout: Duration,
 ) -> Result<Answers<Vec<u8>>, NodeError> {
-    let ids = members(remote, timeout)?.into_iter();
-    ids.map(|id| Ok((id, ask(remote, id, query)?))).collect()
+    let ids = remote.member_ids(timeout)?.into_iter();
+    ids.map(|id| Ok((id, remote.ask_timings(id, query)?)))
+        .collect()
 }
 
 /// Returns the stages that each member has sampled since its start.
@@ -32,16 +33,8 @@ pub(in crate::cli) fn slow_events(
 /// # Errors
 /// [`NodeError::Operator`] if no member answers.
 pub fn stages(remote: &mut Remote, timeout: Duration) -> Result<Answers<StageTimes>, NodeError> {
-    let ids = members(remote, timeout)?.into_iter();
+    let ids = remote.member_ids(timeout)?.into_iter();
     ids.map(|id| Ok((id, stages_of(remote, id)?))).collect()
-}
-
-fn members(remote: &mut Remote, timeout: Duration) -> Result<Vec<i32>, NodeError> {
-    // This drops the reports that have become stale since the last call.
-    remote.poll()?;
-    remote.await_cluster(Wait::of(timeout))?;
-    remote.status(timeout)?;
-    Ok(remote.links.member_ids().collect())
 }
 
 fn stages_of(remote: &mut Remote, id: i32) -> Result<Option<StageTimes>, NodeError> {
@@ -55,7 +48,7 @@ fn stages_of(remote: &mut Remote, id: i32) -> Result<Option<StageTimes>, NodeErr
             to_ns: 0,
             first_bucket: Some(first),
         };
-        let answer = ask(remote, id, query)?.unwrap_or_default();
+        let answer = remote.ask_timings(id, query)?.unwrap_or_default();
         let Ok(report) = TimingReport::decode(&answer) else {
             return Ok(None);
         };
@@ -71,25 +64,4 @@ fn stages_of(remote: &mut Remote, id: i32) -> Result<Option<StageTimes>, NodeErr
             return Ok(Some(StageTimes::of(buckets)));
         }
     }
-}
-
-fn ask(
-    remote: &mut Remote,
-    member_id: i32,
-    mut query: TimingQuery,
-) -> Result<Option<Vec<u8>>, NodeError> {
-    let (wait, mut resend) = (Wait::of_ns(OTHERS_NS), Wait::of_ns(-1));
-    remote.command_id += 1;
-    while let Some(index) = remote.links.index_of(member_id).filter(|_| !wait.is_over()) {
-        let link = remote.links.get_mut(index);
-        (query.token, query.id) = (link.token, remote.command_id);
-        if TimingReport::decode(&link.timings).is_ok_and(|it| it.id == query.id) {
-            return Ok(Some(std::mem::take(&mut link.timings)));
-        }
-        if resend.is_over() && link.send(&query.to_vec()) {
-            resend = Wait::of_ns(QUERY_INTERVAL_NS);
-        }
-        remote.poll()?;
-    }
-    Ok(None)
 }

@@ -2,6 +2,7 @@
 
 use std::{
     process::Command,
+    sync::mpsc::{self, Receiver, Sender},
     thread,
     time::{Duration, Instant},
 };
@@ -9,13 +10,15 @@ use std::{
 use serde_json::Value;
 use taranis_cluster::{
     client::{ClientEvent, ClusterClient, QueryOptions},
-    node::{Flag, Invoked, NodeBuilder, NodeSettings},
+    node::{AgentThread, Flag, Invoked, NodeBuilder, NodeSettings},
     service::{
         ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError, Snapshot,
     },
 };
 use taranis_runtime::{
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
+    cycle::Cycle,
     testing::{FreshDir, free_ports, until, wait_for},
 };
 
@@ -74,17 +77,39 @@ impl ClusteredService for Stalling {
     }
 }
 
-/// A lone member, some of whose agents this thread invokes, and a client of it.
+/// Holds up the fsync worker's thread for each sender that it gets, once it has told that.
+struct Disk(Receiver<Sender<()>>);
+
+impl Agent for Disk {
+    fn name(&self) -> &str {
+        "disk"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        if self.0.try_recv().is_ok_and(|it| it.send(()).is_ok()) {
+            stall();
+        }
+        cycle.wake.at(cycle.now.mono_ns + 1_000_000);
+        Ok(WorkStatus::Worked(0))
+    }
+
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::ONLY_SERVES
+    }
+}
+
+/// A lone member, whose service this thread invokes, and a client of it.
 struct Member {
     client: ClusterClient,
     node: Invoked,
+    stalls: Sender<Sender<()>>,
     shm: FreshDir,
     _disk: FreshDir,
     aeron: taranis_transport::client::Aeron,
 }
 
 impl Member {
-    fn start(test: &str, roles: &[&str]) -> Self {
+    fn start(test: &str) -> Self {
         let (shm, disk) = (FreshDir::in_shm(test), FreshDir::on_disk(test));
         let endpoints =
             Vec::from_iter(free_ports(5).iter().map(|port| format!("127.0.0.1:{port}")));
@@ -97,14 +122,21 @@ impl Member {
         ];
         let settings =
             NodeSettings::load(&[], |_| None, &flags.map(|it| Flag::parse(&it).unwrap())).unwrap();
-        let builder = NodeBuilder::without_signals()
+        let mut builder = NodeBuilder::without_signals()
             .with_member(&settings, Stalling)
             .unwrap();
-        let node = builder.invoke(&settings.process, roles).unwrap();
+        let (stalls, requested) = mpsc::channel();
+        builder
+            .add_agent(&settings, "disk", AgentThread::Beside("flushes"), |_| {
+                Disk(requested)
+            })
+            .unwrap();
+        let node = builder.invoke(&settings.process, &["service*"]).unwrap();
         let (aeron, client) = node.client().unwrap();
         let mut member = Self {
             client,
             node,
+            stalls,
             shm,
             _disk: disk,
             aeron,
@@ -164,7 +196,7 @@ impl Member {
 
 #[test]
 fn what_holds_up_the_service_or_its_loop_is_named() {
-    let (mut member, mut positions) = (Member::start("slow-service", &["service*"]), Vec::new());
+    let (mut member, mut positions) = (Member::start("slow-service"), Vec::new());
     let found = member.find("the callback of service 0 at", |it| {
         positions.push(it.request(b"slow", || {}))
     });
@@ -190,8 +222,15 @@ fn what_holds_up_the_service_or_its_loop_is_named() {
 #[test]
 fn a_disk_that_does_not_finish_a_write_is_named() {
     // The first writes of a log are those of the fsync worker.
-    let mut member = Member::start("slow-disk", &["flushes"]);
-    let found = member.find("the member's own disk", |it| _ = it.request(b"", stall));
+    let mut member = Member::start("slow-disk");
+    let found = member.find("the member's own disk", |it| {
+        let (sender, has_begun) = mpsc::channel();
+        it.stalls.send(sender).unwrap();
+        wait_for("the disk stalls", || {
+            it.poll().is_none() && has_begun.try_recv().is_ok()
+        });
+        it.request(b"", || {});
+    });
     assert!(
         found[0]["record"].as_u64() > found[0]["quorum"].as_u64(),
         "{found:?}"
