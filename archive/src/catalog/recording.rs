@@ -1,5 +1,6 @@
 //! The validated description of a recording, as stored in its catalog entry (06 §2.4).
 
+use memchr::memmem::Finder;
 use taranis_transport::{
     log::{Shape, frame::FRAME_ALIGNMENT},
     uri::{ChannelUri, keys},
@@ -156,14 +157,15 @@ impl Recording {
     /// Returns whether the recording has this stream id and its original channel contains
     /// `fragment` (07 §6). An empty fragment matches every channel. The mark of a snapshot's owner is
     /// compared with its stored hash instead, because the channel may be damaged (07 §9.1).
-    pub fn is_of(&self, stream_id: i32, fragment: &[u8]) -> bool {
+    pub fn is_of(&self, stream_id: i32, finder: &Finder<'_>) -> bool {
+        let fragment = finder.needle();
         if self.stream_id != stream_id {
             return false;
         }
         if self.has_owner_hash() && is_owner(fragment) {
             return self.control_session_id == self.hash_of(fragment);
         }
-        str::from_utf8(fragment).is_ok_and(|it| self.original_channel.contains(it))
+        finder.find(self.original_channel.as_bytes()).is_some()
     }
 
     /// Stores the hash of the owner that the original channel names, or removes an earlier one. It

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use memchr::memmem::Finder;
 use taranis_runtime::{
     readiness::{Due, Readiness, Schedule},
     sbe::Message as _,
@@ -40,7 +41,7 @@ struct Listing {
     next: i64,
     left: i32,
     /// The stream id and the part of the channel that the recordings must have.
-    filter: Option<(i32, String)>,
+    filter: Option<(i32, Finder<'static>)>,
 }
 
 impl Listings {
@@ -68,7 +69,7 @@ impl Listings {
             correlation_id: client_request.correlation_id,
             next: from,
             left: count,
-            filter,
+            filter: filter.map(|(stream_id, part)| (stream_id, Finder::new(&part).into_owned())),
         };
         self.listings.insert(client_request.session_id, listing);
         Ok(())
@@ -87,11 +88,12 @@ impl Listings {
             return Ok(());
         };
         let count = usize::try_from(request.subscription_count).unwrap_or(0);
+        let finder = Finder::new(request.channel);
         let listed = subscriptions
             .open()
             .skip(usize::try_from(request.pseudo_index).unwrap_or(usize::MAX))
             .filter(|one| !request.apply_stream_id || one.stream_id() == request.stream_id)
-            .filter(|one| one.channel().contains(request.channel));
+            .filter(|one| finder.find(one.channel().as_bytes()).is_some());
         let mut sent = 0;
         for subscription in listed.take(count) {
             let descriptor = RecordingSubscriptionDescriptor {
@@ -161,7 +163,7 @@ impl Listing {
         for recording in catalog.from(self.next).take(ENTRIES_PER_TURN) {
             last = Some(recording.id);
             let mut filter = self.filter.iter();
-            if !filter.all(|(stream_id, part)| recording.is_of(*stream_id, part.as_bytes())) {
+            if !filter.all(|(stream_id, part)| recording.is_of(*stream_id, part)) {
                 continue;
             }
             if self.left == 0 {
