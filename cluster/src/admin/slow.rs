@@ -1,13 +1,8 @@
-//! A member's slowest recent events, as it reports them and as a table.
+//! A member's slowest recent events and its stages, as it reports them.
 
 use taranis_runtime::sbe::{Group, Message as _};
-use taranis_transport::tools::date;
 
-use super::{
-    MS,
-    messages::{Bucket, SlowEvent, TimingQuery, TimingReport},
-    output::{Cell, Table, time},
-};
+use super::messages::{Bucket, SlowEvent, TimingQuery, TimingReport};
 use crate::timings::{Finding, Timings};
 
 /// The most events and buckets in a report, which then fits one message.
@@ -57,32 +52,4 @@ fn event_of(Finding { entry, cause }: &Finding) -> SlowEvent<'_> {
         apply_ns,
         cause,
     }
-}
-
-/// Returns the events in the members' reports, the slowest first. With `is_exact`, durations are in nanoseconds.
-pub(crate) fn table(reports: &[(Option<i32>, TimingReport<'_>)], is_exact: bool) -> Table {
-    let events = reports
-        .iter()
-        .flat_map(|(id, it)| it.events.iter().map(|it| (*id, it)));
-    let mut events = Vec::from_iter(events);
-    events.sort_by_key(|it| std::cmp::Reverse(it.1.took_ns));
-    let known = |value: i64| Some(value).filter(|it| *it != 0);
-    let duration = |ns| match known(ns) {
-        Some(ns) if !is_exact => time(ns.unsigned_abs()).into(),
-        ns => Cell::from(ns),
-    };
-    Table::of(&events)
-        .column("began", |(_, it)| {
-            date::text(it.ended_ns.saturating_sub(it.took_ns) / MS)
-        })
-        .column("took", |(_, it)| duration(it.took_ns))
-        .column("member", |(id, _)| *id)
-        .column("position", |(_, it)| known(it.position))
-        .column("session", |(_, it)| known(it.session))
-        .column("ingress", |(_, it)| duration(it.ingress_ns))
-        .column("record", |(_, it)| duration(it.record_ns))
-        .column("quorum", |(_, it)| duration(it.quorum_ns))
-        .column("apply", |(_, it)| duration(it.apply_ns))
-        .column("cause", |(_, it)| it.cause)
-        .build()
 }

@@ -57,8 +57,10 @@ pub use blocking::BlockingClient;
 pub use connect::Connect;
 pub(crate) use connect::PROTOCOL_VERSION;
 pub use consumer::Consumer;
+#[cfg(feature = "cli")]
+pub(crate) use context::ENDPOINTS_VARIABLE;
 pub use context::{ClusterContext, endpoints_from_env};
-pub(crate) use context::{EGRESS_TERM_LENGTH, ENDPOINTS_VARIABLE, INGRESS};
+pub(crate) use context::{EGRESS_TERM_LENGTH, INGRESS};
 pub use egress::Egress;
 pub use endpoints::Endpoints;
 pub(crate) use endpoints::following_name;

@@ -18,6 +18,7 @@ use crate::{
 pub type Answers<T> = Vec<(i32, Option<T>)>;
 
 /// Returns each member's encoded [`TimingReport`].
+#[cfg(feature = "cli")]
 pub(in crate::cli) fn slow_events(
     remote: &mut Remote,
     query: TimingQuery,

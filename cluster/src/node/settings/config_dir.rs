@@ -61,6 +61,7 @@ pub(super) fn expand<'a>(paths: impl Iterator<Item = &'a mut PathBuf>, file: &Pa
 const ID_LINE: &str = "# These settings and their copies have the ID ";
 
 /// Returns that line for a new file.
+#[cfg(feature = "main")]
 pub(crate) fn id_line() -> String {
     let epoch_ns = taranis_runtime::clock::Now::read().epoch_ns;
     format!("{ID_LINE}{epoch_ns:x}.\n")

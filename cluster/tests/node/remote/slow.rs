@@ -221,7 +221,7 @@ fn what_holds_up_the_service_or_its_loop_is_named() {
 
 #[test]
 fn a_disk_that_does_not_finish_a_write_is_named() {
-    // The first writes of a log are those of the fsync worker.
+    // The first writes into new pages of a log are those of the fsync worker.
     let mut member = Member::start("slow-disk");
     let found = member.find("the member's own disk", |it| {
         let (sender, has_begun) = mpsc::channel();
@@ -229,7 +229,7 @@ fn a_disk_that_does_not_finish_a_write_is_named() {
         wait_for("the disk stalls", || {
             it.poll().is_none() && has_begun.try_recv().is_ok()
         });
-        it.request(b"", || {});
+        it.request(&[0; 5_000], || {});
     });
     assert!(
         found[0]["record"].as_u64() > found[0]["quorum"].as_u64(),
