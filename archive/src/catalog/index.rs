@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use memchr::memmem::Finder;
 use taranis_runtime::sbe::Message as _;
 
 use super::{
@@ -207,11 +206,11 @@ impl Catalog {
         stream_id: i32,
         fragment: &[u8],
     ) -> Option<&Recording> {
-        let (slots, finder) = (self.entries.range(min_id..).rev(), Finder::new(fragment));
+        let slots = self.entries.range(min_id..).rev();
         slots
             .filter_map(|(_, slot)| slot.recording())
             .find(|recording| {
-                recording.session_id == session_id && recording.is_of(stream_id, &finder)
+                recording.session_id == session_id && recording.is_of(stream_id, fragment)
             })
     }
 

@@ -1,6 +1,5 @@
 //! The validated description of a recording, as stored in its catalog entry (06 §2.4).
 
-use memchr::memmem::Finder;
 use taranis_transport::{
     log::{Shape, frame::FRAME_ALIGNMENT},
     uri::{ChannelUri, keys},
@@ -157,15 +156,17 @@ impl Recording {
     /// Returns whether the recording has this stream id and its original channel contains
     /// `fragment` (07 §6). An empty fragment matches every channel. The mark of a snapshot's owner is
     /// compared with its stored hash instead, because the channel may be damaged (07 §9.1).
-    pub fn is_of(&self, stream_id: i32, finder: &Finder<'_>) -> bool {
-        let fragment = finder.needle();
+    pub fn is_of(&self, stream_id: i32, fragment: &[u8]) -> bool {
         if self.stream_id != stream_id {
             return false;
         }
         if self.has_owner_hash() && is_owner(fragment) {
             return self.control_session_id == self.hash_of(fragment);
         }
-        finder.find(self.original_channel.as_bytes()).is_some()
+        // Channels mostly differ at the end of a name, and a search that is prepared for each costs far more.
+        let is_it = |part: &[u8]| part.last() == fragment.last() && part == fragment;
+        let channel = self.original_channel.as_bytes();
+        fragment.is_empty() || channel.windows(fragment.len()).any(is_it)
     }
 
     /// Stores the hash of the owner that the original channel names, or removes an earlier one. It

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use memchr::memmem::Finder;
 use taranis_runtime::{
     readiness::{Due, Readiness, Schedule},
     sbe::Message as _,
@@ -41,7 +40,7 @@ struct Listing {
     next: i64,
     left: i32,
     /// The stream id and the part of the channel that the recordings must have.
-    filter: Option<(i32, Finder<'static>)>,
+    filter: Option<(i32, String)>,
 }
 
 impl Listings {
@@ -69,7 +68,7 @@ impl Listings {
             correlation_id: client_request.correlation_id,
             next: from,
             left: count,
-            filter: filter.map(|(stream_id, part)| (stream_id, Finder::new(&part).into_owned())),
+            filter,
         };
         self.listings.insert(client_request.session_id, listing);
         Ok(())
@@ -88,12 +87,11 @@ impl Listings {
             return Ok(());
         };
         let count = usize::try_from(request.subscription_count).unwrap_or(0);
-        let finder = Finder::new(request.channel);
         let listed = subscriptions
             .open()
             .skip(usize::try_from(request.pseudo_index).unwrap_or(usize::MAX))
             .filter(|one| !request.apply_stream_id || one.stream_id() == request.stream_id)
-            .filter(|one| finder.find(one.channel().as_bytes()).is_some());
+            .filter(|one| one.channel().contains(request.channel));
         let mut sent = 0;
         for subscription in listed.take(count) {
             let descriptor = RecordingSubscriptionDescriptor {
@@ -163,7 +161,7 @@ impl Listing {
         for recording in catalog.from(self.next).take(ENTRIES_PER_TURN) {
             last = Some(recording.id);
             let mut filter = self.filter.iter();
-            if !filter.all(|(stream_id, part)| recording.is_of(*stream_id, part)) {
+            if !filter.all(|(stream_id, part)| recording.is_of(*stream_id, part.as_bytes())) {
                 continue;
             }
             if self.left == 0 {

@@ -217,8 +217,7 @@ fn lists_and_lookups_go_by_id() {
     assert_eq!(seen, (0..300).collect::<Vec<_>>());
     let left: Vec<i64> = twin.catalog.from(0).map(|it| it.id).collect();
     assert!(left.iter().all(|id| id % 7 != 0) && left.len() == 257);
-    let of_host =
-        |recording: &&Recording| recording.is_of(1001, &memchr::memmem::Finder::new("host:4001"));
+    let of_host = |recording: &&Recording| recording.is_of(1001, b"host:4001");
     assert!(
         twin.catalog
             .from(0)

@@ -133,11 +133,7 @@ fn a_deliberate_edit_changes_the_owner_of_a_snapshot() {
     drop(catalog.added(new).unwrap());
     let first = catalog.get(0).unwrap().clone();
     let found = |it: &Catalog| {
-        owners.map(|owner| {
-            it.get(0)
-                .unwrap()
-                .is_of(first.stream_id, &memchr::memmem::Finder::new(&owner))
-        })
+        owners.map(|owner| it.get(0).unwrap().is_of(first.stream_id, owner.as_bytes()))
     };
     assert_eq!(found(&catalog), [true, false]);
     for (channel, expected) in [("aeron:ipc", [false; 2]), (&channels[1], [false, true])] {
