@@ -4,8 +4,8 @@
 //! | Part | Contents |
 //! |---|---|
 //! | 8 bytes | The number of logs |
-//! | [`LOGS`] logs | Each has the names of its writer, separated by zero bytes, and a [`SlowLog`]. |
-//! | The rest | The [stages](stages) |
+//! | `LOGS` logs | Each has the names of its writer, separated by zero bytes, and a [`SlowLog`]. |
+//! | The rest | The [stages] |
 
 mod causes;
 pub mod stages;
