@@ -27,6 +27,7 @@ macro_rules! plans {
 }
 
 plans! {
+    answered_orders_are_rolled_back,
     archive_returns_with_two_logs,
     backup_asks_for_a_lost_history,
     backup_begins_a_copy_in_a_later_term,

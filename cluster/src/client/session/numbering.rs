@@ -339,7 +339,7 @@ impl Numbering {
         let Some(window) = self.window.as_mut().filter(|_| is_current && !has_ended) else {
             return;
         };
-        let (count, confirmed) = (bound.count, window.committed().unwrap_or(0));
+        let (count, confirmed) = (bound.count, window.confirmed());
         match bound.code {
             BindCode::Ok if count < confirmed => {
                 self.trouble = Some(Trouble::RolledBack(RolledBack { count, confirmed }));

@@ -20,6 +20,8 @@ const REQUEST_LENGTH: usize = 8;
 pub(crate) struct Window {
     /// The number of committed messages, once the cluster has reported it.
     committed: Option<i64>,
+    /// The highest number that a service has responded to.
+    answered: i64,
     /// What has arrived from each service that reports.
     services: [Option<Arrived>; ResponseTag::SERVICES],
     /// The numbers of the messages whose responses are lost, until the application is told.
@@ -62,6 +64,11 @@ impl Window {
         self.committed
     }
 
+    /// Returns how many messages the cluster has shown to be committed. A response shows that before any report does.
+    pub(crate) fn confirmed(&self) -> i64 {
+        self.answered.max(self.committed.unwrap_or(0))
+    }
+
     /// Returns the number of messages whose outcomes have all arrived, once the cluster has accepted the client.
     pub(crate) fn received(&self) -> Option<i64> {
         let counts = self.services.iter().flatten().map(|it| it.count);
@@ -97,6 +104,7 @@ impl Window {
         if !self.has_sent(tag.count, queue) {
             return true;
         }
+        self.answered = self.answered.max(tag.count);
         self.unreceipted += reply.map_or_else(str::len, <[u8]>::len);
         let Some(arrived) = self.service(tag.service_id) else {
             return true;
