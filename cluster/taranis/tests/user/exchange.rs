@@ -237,7 +237,13 @@ fn every_order_is_applied_once_and_the_drop_copy_has_every_fill_once() {
             // The gateway and the drop copy keep the types of version 1.
             let leader = exchange.settle();
             let member = Member::find(&exchange.driver_dir(leader), None).unwrap();
-            member.activate(2, TIMEOUT).unwrap();
+            // The leader refuses this during one of the snapshots that the trading causes.
+            exchange.until("version 2 is active", |_| {
+                match member.activate(2, TIMEOUT) {
+                    Err(error) if error.to_string().contains("SNAPSHOT") => false,
+                    activated => activated.map(|_| true).unwrap(),
+                }
+            });
             exchange.trade();
         }
         exchange.inject(round);
