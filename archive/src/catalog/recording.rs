@@ -7,6 +7,7 @@ use taranis_transport::{
 
 use crate::{
     codecs::catalog::RecordingDescriptor,
+    context::output_alias,
     segment::{Geometry, SegmentFiles, SegmentName},
 };
 
@@ -145,12 +146,24 @@ impl Recording {
             position: self.start_position,
             timestamp_ms: self.start_timestamp_ms,
         };
+        // No log in this archive makes the copy again.
+        let source_identity = match self.is_repeatable() {
+            true => "replication".to_owned(),
+            false => self.source_identity,
+        };
         Self {
             control_session_id: 0,
             correlation_id: 0,
             stop: Some(stop),
+            source_identity,
             ..self
         }
+    }
+
+    /// Returns whether this is output that a node records from its own service or its own copying. The node asks for a
+    /// sync of all that it relies on, and can make the rest again (09 §19.4 Z 2).
+    pub(crate) fn is_repeatable(&self) -> bool {
+        self.source_identity == "aeron:ipc" && output_alias(&self.original_channel).is_some()
     }
 
     /// Returns whether the recording has this stream id and its original channel contains
@@ -294,5 +307,21 @@ impl Recording {
             original_channel: "aeron:ipc".to_owned(),
             source_identity: "aeron:ipc".to_owned(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn output_is_repeatable_unless_it_is_a_replica() {
+        let other = Recording::spanning(0, None);
+        let output = Recording {
+            original_channel: "aeron:ipc?alias=cluster-0-output".to_owned(),
+            ..other.clone()
+        };
+        let all = [other, output.clone(), output.empty_copy()];
+        assert_eq!(all.map(|it| it.is_repeatable()), [false, true, false]);
     }
 }

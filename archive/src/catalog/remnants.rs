@@ -13,14 +13,13 @@ use std::{
 use taranis_runtime::io::Disk;
 
 use super::{losses::UnwrittenRanges, recording::Recording};
-use crate::context::output_alias;
 use crate::segment::{SegmentFiles, SegmentName};
 
 /// The number of bytes that are read at once.
 const CHUNK: usize = 64 * 1024;
 
-/// Saves the bytes of a recording from `stop` on, unless all of them are zero, or are the interrupted output of a
-/// service, which a replay of the log publishes again.
+/// Saves the bytes of a recording from `stop` on, unless all of them are zero, or are the unsynced end of
+/// [repeatable](Recording::is_repeatable) output.
 ///
 /// The rest of the segment that contains `stop` is copied. Later segments are renamed, which needs
 /// no space. The last segment is renamed first, so that a crash leaves no gap between the others.
@@ -33,8 +32,7 @@ pub(super) fn keep(
 ) -> io::Result<()> {
     let recording_id = recording.id;
     let stop_base = recording.segment_base(stop);
-    let is_repeatable =
-        recording.stop.is_none() && output_alias(&recording.original_channel).is_some();
+    let is_repeatable = recording.stop.is_none() && recording.is_repeatable();
     let segments = files.of(recording_id).rev();
     for (base, length) in segments.take_while(|(base, _)| *base >= stop_base) {
         let segment = SegmentName { recording_id, base }.path_in(directory);

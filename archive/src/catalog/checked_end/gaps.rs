@@ -12,7 +12,6 @@ use crate::{
         losses::path_of,
         walk::{Obstacle, PAGE_LENGTH, next_frame, obstacle_at, wrong_frames},
     },
-    context::output_alias,
     frame::HEADER,
     recorder::BYTES_PER_TURN,
     segment::SegmentPlace,
@@ -37,9 +36,13 @@ impl Writes {
         io_length_max: 0,
     };
 
-    /// Returns how a recording was written. A service's output may be unsynced at any level.
+    /// Returns how a recording was written. Repeatable output is unsynced at any level.
     pub(super) fn of(self, recording: &Recording) -> Self {
-        output_alias(&recording.original_channel).map_or(self, |_| Self::UNSYNCED)
+        if recording.is_repeatable() {
+            Self::UNSYNCED
+        } else {
+            self
+        }
     }
 
     /// Returns a position from which nothing is written until the byte at `position` is on disk. A

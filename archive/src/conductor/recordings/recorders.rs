@@ -1,10 +1,9 @@
 //! The conductor's side of the active recordings. It passes each image to the recorder, and stores
 //! the stop position when the recording ends (07 §4).
 
-use taranis_runtime::io::Durability;
 use taranis_runtime::{
     cycle::Cycle,
-    io::{Completion, FileOps},
+    io::{Completion, Durability, FileOps},
 };
 use taranis_transport::client::{Counter, Image, ImageInfo, Pending};
 
@@ -17,7 +16,6 @@ use crate::{
         response::{RecordingProgress, RecordingStarted, RecordingStopped},
     },
     conductor::{services::Services, sessions::Sessions, store::CatalogStore},
-    context::output_alias,
     control::ClientRequest,
     error::Refusal,
     recorder::{
@@ -284,11 +282,7 @@ impl Recorders {
         let (recording, context) = (start.recording, &services.context);
         let join_position = image.position();
         let mut settings = WriterSettings::of(context);
-        // A replay of the log publishes a service's output again, and a snapshot asks for its sync (09 §19.4 Z 2). A
-        // copy from another archive has no such source.
-        let is_repeatable = settings.durability == Durability::OnDisk
-            && image.info().source_identity() == "aeron:ipc"
-            && output_alias(&recording.original_channel).is_some();
+        let is_repeatable = settings.durability == Durability::OnDisk && recording.is_repeatable();
         if is_repeatable {
             settings.durability = Durability::Taken;
         }
