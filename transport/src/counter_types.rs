@@ -184,6 +184,8 @@ counter_types! {
     LINK_FAILURES = 909, "link-failures";
     /// The sign that a driver stays on the loopback interface, or that its encryption is explicitly off.
     PLAIN_TRAFFIC = 910, "Plain traffic";
+    /// The number of keys that the trust file revokes.
+    REVOKED_KEYS = 911, "Revoked keys";
     /// An entry of a lookup table that resolves hostnames in place of DNS.
     NAME_ENTRY = 2001, "NameEntry";
 }

@@ -108,7 +108,7 @@ impl Cluster {
         assert!(payloads.iter().map(Vec::len).sum::<usize>() > SOME * 3 * 64);
         let shows = |part: &[u8]| payloads.iter().any(|it| contains(it, part));
         Revealed {
-            plain_frames: payloads.iter().any(|it| !(0x81..=0x87).contains(&it[4])),
+            plain_frames: payloads.iter().any(|it| !(0x81..=0x8A).contains(&it[4])),
             bids: shows(&self.bidder.bytes_of(first)[..24]),
             passwords: PASSWORDS.map(|it| shows(it.as_bytes())),
         }

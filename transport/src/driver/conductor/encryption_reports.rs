@@ -57,6 +57,7 @@ impl EncryptionReports {
             handshakes: add(type_id::HANDSHAKES)?,
             handshakes_dropped: add(type_id::HANDSHAKES_DROPPED)?,
             refused_files: add(type_id::REFUSED_KEY_FILES)?,
+            revoked_keys: add(type_id::REVOKED_KEYS)?,
         };
         let (sender, reports) = unbounded();
         let links = Vec::new();

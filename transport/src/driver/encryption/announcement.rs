@@ -17,7 +17,7 @@ pub struct Announcement {
     pub admits_everybody: bool,
     /// Whether a channel may turn encryption off.
     pub plain_channels: bool,
-    /// Whether the trust file had the group `members` when the driver started.
+    /// Whether the trust file had the group `members` or an authority when the driver started.
     pub has_members: bool,
 }
 

@@ -53,7 +53,11 @@ pub(crate) use self::{
 };
 pub use self::{
     handshakes::worker::KeyWorker,
-    keys::{KeyError, PrivateKey},
+    keys::{
+        KeyError, PrivateKey,
+        authority::{Authority, NamedKey},
+        trust::Trust,
+    },
     plain::{PlainTraffic, PlainTrafficChoice},
     settings::{Cipher, EncryptionMode, EncryptionSettings, Peers},
     setup::Encryption,

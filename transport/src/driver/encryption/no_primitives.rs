@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 use super::{
     settings::Cipher,
-    wire::{KEY, Nonce, Secret, TAG},
+    wire::{KEY, Nonce, SIGNATURE, Secret, TAG},
 };
 
 pub(super) fn public_key(_: &[u8; KEY]) -> Option<[u8; KEY]> {
@@ -15,6 +15,22 @@ pub(super) fn public_key(_: &[u8; KEY]) -> Option<[u8; KEY]> {
 }
 
 pub(super) fn is_weak(_: &[u8; KEY]) -> bool {
+    false
+}
+
+pub(super) fn verifying_key(_: &[u8; KEY]) -> Option<[u8; KEY]> {
+    None
+}
+
+pub(super) fn is_verifying_key(_: &[u8; KEY]) -> bool {
+    true
+}
+
+pub(super) fn sign(_: &[u8; KEY], _: &[u8]) -> [u8; SIGNATURE] {
+    unreachable!("no authority can be loaded")
+}
+
+pub(super) fn is_signed(_: &[u8; KEY], _: &[u8], _: &[u8; SIGNATURE]) -> bool {
     false
 }
 
@@ -29,11 +45,11 @@ impl Noise {
         None
     }
 
-    pub(super) fn write<const N: usize>(&mut self, _: &[u8]) -> Option<[u8; N]> {
+    pub(super) fn write(&mut self, _: &[u8]) -> Option<Vec<u8>> {
         match self.0 {}
     }
 
-    pub(super) fn read<const N: usize>(&mut self, _: &[u8]) -> Option<[u8; N]> {
+    pub(super) fn read(&mut self, _: &[u8]) -> Option<Vec<u8>> {
         match self.0 {}
     }
 

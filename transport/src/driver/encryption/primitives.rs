@@ -1,7 +1,8 @@
-//! The only code that calls the cryptographic crates: the Noise handshake, the derivation of keys,
-//! and AES-256-GCM. A build without the feature `encryption` has `no_primitives.rs` instead.
+//! The only code that calls the cryptographic crates: the Noise handshake, signatures, the derivation
+//! of keys, and AES-256-GCM. A build without the feature `encryption` has `no_primitives.rs` instead.
 
 use aes_gcm::{AeadInOut as _, Aes256Gcm, KeyInit as _};
+use ed25519_dalek::{Signature, Signer as _, SigningKey, VerifyingKey};
 use hkdf::Hkdf;
 use sha2::Sha256;
 use snow::{
@@ -14,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::{
     settings::Cipher,
-    wire::{KEY, Nonce, Secret, TAG},
+    wire::{KEY, Nonce, SIGNATURE, Secret, TAG},
 };
 
 const PROTOCOL: &str = "Noise_XX_25519_ChaChaPoly_SHA256";
@@ -37,6 +38,28 @@ pub(super) fn is_weak(public: &[u8; KEY]) -> bool {
     zero.set(&[0; KEY]);
     let mut agreed = [0; KEY];
     zero.pubkey() == public || zero.dh(public, &mut agreed).is_err() || agreed == [0; KEY]
+}
+
+/// Returns the public key of an Ed25519 private key.
+pub(super) fn verifying_key(private: &[u8; KEY]) -> Option<[u8; KEY]> {
+    Some(SigningKey::from_bytes(private).verifying_key().to_bytes())
+}
+
+/// Returns whether the bytes are an Ed25519 public key for which only its owner can sign.
+pub(super) fn is_verifying_key(public: &[u8; KEY]) -> bool {
+    VerifyingKey::from_bytes(public).is_ok_and(|key| !key.is_weak())
+}
+
+pub(super) fn sign(private: &[u8; KEY], message: &[u8]) -> [u8; SIGNATURE] {
+    SigningKey::from_bytes(private).sign(message).to_bytes()
+}
+
+pub(super) fn is_signed(public: &[u8; KEY], message: &[u8], signature: &[u8; SIGNATURE]) -> bool {
+    let (key, signature) = (
+        VerifyingKey::from_bytes(public),
+        Signature::from_bytes(signature),
+    );
+    key.is_ok_and(|key| key.verify_strict(message, &signature).is_ok())
 }
 
 /// Returns a short authentication code for the concatenation of `parts`.
@@ -79,18 +102,21 @@ impl Noise {
         Some(Self(Box::new(state.ok()?)))
     }
 
-    /// Returns the next message, which must be `N` bytes long.
-    pub(super) fn write<const N: usize>(&mut self, payload: &[u8]) -> Option<[u8; N]> {
-        let mut message = [0; N];
+    /// Returns the next message.
+    pub(super) fn write(&mut self, payload: &[u8]) -> Option<Vec<u8>> {
+        // Message 2 adds the most to its payload.
+        let mut message = vec![0; payload.len() + 2 * (KEY + TAG)];
         let length = self.0.write_message(payload, &mut message).ok()?;
-        (length == N).then_some(message)
+        message.truncate(length);
+        Some(message)
     }
 
-    /// Reads the next message, and returns its payload of `N` bytes.
-    pub(super) fn read<const N: usize>(&mut self, message: &[u8]) -> Option<[u8; N]> {
-        let mut payload = [0; N];
+    /// Reads the next message, and returns its payload.
+    pub(super) fn read(&mut self, message: &[u8]) -> Option<Vec<u8>> {
+        let mut payload = vec![0; message.len()];
         let length = self.0.read_message(message, &mut payload).ok()?;
-        (length == N).then_some(payload)
+        payload.truncate(length);
+        Some(payload)
     }
 
     /// Returns the peer's static key, and the secrets for sending and for receiving.
@@ -248,14 +274,18 @@ mod tests {
     fn shake(mut disturb: impl FnMut(&mut Noise, &[u8])) -> [Noise; 2] {
         let mut initiator = Noise::start(true, &[1; KEY], [2; KEY].into()).unwrap();
         let mut responder = Noise::start(false, &[3; KEY], [4; KEY].into()).unwrap();
-        let first: [u8; GREETING] = initiator.write(&[0; GREETING - KEY]).unwrap();
-        assert_eq!(responder.read(&first), Some([0; GREETING - KEY]));
-        let second: [u8; GREETING] = responder.write(&[5, 6, 7, 0]).unwrap();
+        let first = initiator.write(&[0; GREETING - KEY]).unwrap();
+        assert_eq!(responder.read(&first).unwrap(), [0; GREETING - KEY]);
+        let second = responder.write(&[5, 6, 7, 0]).unwrap();
         disturb(&mut initiator, &second);
-        assert_eq!(initiator.read(&second), Some([5, 6, 7, 0]));
-        let third: [u8; PROOF] = initiator.write(&[]).unwrap();
+        assert_eq!(initiator.read(&second).unwrap(), [5, 6, 7, 0]);
+        let third = initiator.write(&[]).unwrap();
         disturb(&mut responder, &third);
-        assert_eq!(responder.read(&third), Some([]));
+        assert_eq!(responder.read(&third), Some(Vec::new()));
+        assert_eq!(
+            [first, second, third].map(|it| it.len()),
+            [GREETING, GREETING, PROOF]
+        );
         [initiator, responder]
     }
 
@@ -345,11 +375,7 @@ mod tests {
             shake(|noise, message| {
                 let mut altered = message.to_vec();
                 altered[at % message.len()] ^= flipped;
-                let is_read = match message.len() {
-                    GREETING => noise.read::<4>(&altered).is_some(),
-                    _ => noise.read::<0>(&altered).is_some(),
-                };
-                assert!(!is_read);
+                assert_eq!(noise.read(&altered), None);
             });
         }
     }

@@ -32,6 +32,7 @@ pub(crate) struct Counters {
     pub(crate) handshakes: Word64,
     pub(crate) handshakes_dropped: Word64,
     pub(crate) refused_files: Word64,
+    pub(crate) revoked_keys: Word64,
 }
 
 /// A message for the conductor.

@@ -98,9 +98,12 @@ impl Encryption {
         silence_ns: i64,
     ) -> (KeyWorker, [Box<Links>; 3]) {
         let trust = self.files.trust().clone();
-        let refused_files = counters.refused_files.clone();
-        let mut worker =
-            KeyWorker::new(self.files, self.rng.fork(), reports.clone(), refused_files);
+        let mut worker = KeyWorker::new(
+            self.files,
+            self.rng.fork(),
+            reports.clone(),
+            counters.clone(),
+        );
         let links = [Side::Sender, Side::Receiver, Side::Resolver].map(|side| {
             let (suite, queues) = (self.suite.clone(), worker.connect());
             Box::new(Links::new(

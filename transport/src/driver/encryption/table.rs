@@ -11,7 +11,7 @@ use super::{
     group_keys::Membership,
     link::{Opener, Opening, Sealer},
     reports::LinkCounts,
-    wire::{Index, KEY, PROOF},
+    wire::{Index, KEY},
 };
 
 /// The time for which frames may go unanswered before a link is renewed.
@@ -36,7 +36,7 @@ pub(crate) struct Established {
     pub(super) key: [u8; KEY],
     pub(super) peer: PeerId,
     /// The responder's copy of message 3, until the initiator has used the link.
-    pub(super) third: Option<[u8; PROOF]>,
+    pub(super) third: Option<Vec<u8>>,
     /// Whether the peer is known to have the link too.
     pub(super) is_confirmed: bool,
     /// The time of the handshake, of the last authentic datagram, or of the link's replacement.

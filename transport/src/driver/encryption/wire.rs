@@ -18,6 +18,9 @@ pub(super) const KEY: usize = 32;
 pub(super) const GREETING: usize = 2 * KEY + TAG + 4 + TAG;
 /// The length of handshake message 3 without the header.
 pub(super) const PROOF: usize = KEY + 2 * TAG;
+/// The length of an Ed25519 signature, and of a certificate, which begins with one.
+pub(super) const SIGNATURE: usize = 64;
+pub(super) const CERTIFICATE: usize = 256;
 
 pub(crate) type Nonce = [u8; 12];
 /// The secret from which the keys of one direction of a link, or of a group, are derived.
@@ -59,6 +62,43 @@ pub(crate) enum Kind {
     Third = 0x85,
     UnknownIndex = 0x86,
     Cookie = 0x87,
+    SignedFirst = 0x88,
+    SignedSecond = 0x89,
+    SignedThird = 0x8A,
+}
+
+/// The form of all three messages of a handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Form {
+    /// Each end must find the other's key in its trust file.
+    Listed,
+    /// Messages 2 and 3 carry a certificate, and message 1 as many zeros.
+    Signed,
+}
+
+impl Form {
+    /// Returns the kinds of messages 1 to 3.
+    pub(super) const fn kinds(self) -> [Kind; 3] {
+        match self {
+            Self::Listed => [Kind::First, Kind::Second, Kind::Third],
+            Self::Signed => [Kind::SignedFirst, Kind::SignedSecond, Kind::SignedThird],
+        }
+    }
+
+    /// Returns the number of bytes by which each message is longer than one without a certificate.
+    pub(super) const fn extra(self) -> usize {
+        match self {
+            Self::Listed => 0,
+            Self::Signed => CERTIFICATE,
+        }
+    }
+}
+
+/// A handshake message without its header.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Body<'a> {
+    pub(super) form: Form,
+    pub(super) bytes: &'a [u8],
 }
 
 /// The agent that owns a socket.
@@ -88,8 +128,8 @@ pub(crate) enum Message<'a> {
     Plain,
     Data(Sealed<'a>),
     First(Hello<'a>),
-    Second(Index, &'a [u8; GREETING]),
-    Third(Index, &'a [u8; PROOF]),
+    Second(Index, Body<'a>),
+    Third(Index, Body<'a>),
     UnknownIndex(Index),
     /// A request to repeat message 1 of the handshake with this index, with this cookie.
     Cookie(Index, u32),
@@ -105,7 +145,7 @@ pub(crate) struct Hello<'a> {
     pub(super) member: Index,
     /// The responder's cookie, or 0.
     pub(super) cookie: u32,
-    pub(super) body: &'a [u8; GREETING],
+    pub(super) body: Body<'a>,
 }
 
 /// The parts of a sealed datagram.
@@ -138,23 +178,29 @@ impl<'a> Message<'a> {
                 body,
                 tag,
             }))
-        } else if is(Kind::First) {
-            Self::first(index, counter, rest.try_into().ok()?)
         } else if is(Kind::Cookie) {
             rest.is_empty().then_some(Self::Cookie(index, counter))
-        } else if counter != 0 {
-            None
-        } else if is(Kind::Second) {
-            Some(Self::Second(index, rest.try_into().ok()?))
-        } else if is(Kind::Third) {
-            Some(Self::Third(index, rest.try_into().ok()?))
+        } else if is(Kind::UnknownIndex) {
+            (counter == 0 && rest.is_empty()).then_some(Self::UnknownIndex(index))
         } else {
-            (is(Kind::UnknownIndex) && rest.is_empty()).then_some(Self::UnknownIndex(index))
+            let mut forms = [Form::Listed, Form::Signed].into_iter();
+            let (form, at) =
+                forms.find_map(|it| Some((it, it.kinds().into_iter().position(is)?)))?;
+            let body = Body { form, bytes: rest };
+            match (at, counter, rest.len().checked_sub(form.extra())?) {
+                (0, cookie, GREETING) => Self::first(index, cookie, body),
+                (1, 0, GREETING) => Some(Self::Second(index, body)),
+                (2, 0, PROOF) => Some(Self::Third(index, body)),
+                _ => None,
+            }
         }
     }
 
-    fn first(owner: Index, cookie: u32, body: &'a [u8; GREETING]) -> Option<Self> {
-        let payload = &body[KEY..];
+    fn first(owner: Index, cookie: u32, body: Body<'a>) -> Option<Self> {
+        let (payload, zeros) = body.bytes[KEY..].split_at(GREETING - KEY);
+        if zeros.iter().any(|it| *it != 0) {
+            return None;
+        }
         let [i0, i1, i2, _, member @ ..] = *payload.first_chunk::<7>()?;
         let (initiator, member) = (Index([i0, i1, i2]), Index(member));
         let mut sides = [Side::Sender, Side::Receiver, Side::Resolver].into_iter();
@@ -185,7 +231,7 @@ pub(super) fn set_cookie(first: &mut [u8], cookie: u32) {
     first[..4].copy_from_slice(&cookie.to_le_bytes());
 }
 
-/// Returns the Noise payload of message 1.
+/// Returns the Noise payload of message 1, without the zeros that [`Form::Signed`] adds.
 pub(super) fn first_payload(initiator: Index, side: Side, member: Index) -> [u8; GREETING - KEY] {
     let mut payload = [0; GREETING - KEY];
     payload[..3].copy_from_slice(&initiator.0);
@@ -201,7 +247,10 @@ mod tests {
 
     #[test]
     fn every_kind_has_its_length_and_is_malformed_if_truncated() {
-        assert_eq!(messages().map(|it| it.len()), [24, 108, 108, 72, 8, 8]);
+        assert_eq!(
+            messages().map(|it| it.len()),
+            [24, 108, 108, 72, 8, 8, 364, 364, 328]
+        );
         assert_eq!(
             header(258, Kind::Data, Index([4, 5, 6])),
             [2, 1, 0, 0, 0x81, 4, 5, 6]

@@ -53,8 +53,8 @@ pub(super) fn trust_file(keys: impl IntoIterator<Item = (usize, usize)>) -> Stri
     keys.into_iter().map(line).collect()
 }
 
-fn write_keys(place: &mut Place, driver: usize, trusted: &str) {
-    for (path, text) in [(KEY, &*key_file(driver, 0)), (TRUSTED, trusted)] {
+fn write_keys(place: &mut Place, files: [String; 2]) {
+    for (path, text) in [KEY, TRUSTED].into_iter().zip(files) {
         let created = place.disk().create(Path::new(path), text.as_bytes(), 0);
         created.unwrap();
     }
@@ -69,11 +69,11 @@ pub(crate) fn world_that_requires_it(
 ) -> World {
     let trusted = trust_file((0..drivers.into()).map(|driver| (driver, 0)));
     let mut world = World::encrypted(settings, drivers, change, &|place, driver| {
-        write_keys(place, driver, &trusted);
+        write_keys(place, [key_file(driver, 0), trusted.clone()]);
         Encryption::load(EncryptionSettings::new(KEY, TRUSTED), place.secrets()).unwrap()
     });
     world.simulation.set_wire(Some(Box::new(|it| {
-        assert!((0x81..=0x87).contains(&it.bytes[4]), "{it:?}");
+        assert!((0x81..=0x8A).contains(&it.bytes[4]), "{it:?}");
         Fate::Pass
     })));
     world
@@ -122,6 +122,8 @@ pub(super) struct Plan {
     pub(super) change: fn(usize, &mut DriverSettings),
     /// The number of drivers, from the first, that are in the trust file.
     pub(super) trusted: usize,
+    /// Returns a driver's key file and trust file, in place of the usual ones.
+    pub(super) files: Option<fn(usize) -> [String; 2]>,
     /// The lower limits of keys and links, if any.
     pub(super) limits: Option<(u32, Nanos)>,
     /// Plants a bug: each start of a driver gets the same entropy.
@@ -136,6 +138,7 @@ impl Plan {
             drivers: vec![EncryptionSettings::new(KEY, TRUSTED); drivers],
             change: |_, _| {},
             trusted: drivers,
+            files: None,
             limits: None,
             repeats_entropy: false,
         }
@@ -145,7 +148,8 @@ impl Plan {
         let audit = NonceAudit::default();
         let trusted = trust_file((0..self.trusted).map(|driver| (driver, 0)));
         let encrypt = |place: &mut Place, driver: usize| {
-            write_keys(place, driver, &trusted);
+            let usual = || [key_file(driver, 0), trusted.clone()];
+            write_keys(place, self.files.map_or_else(usual, |files| files(driver)));
             self.load(place, driver, &audit)
         };
         let (count, started) = (self.drivers.len() as u8, Cell::new(0));

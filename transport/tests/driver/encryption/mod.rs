@@ -1,6 +1,7 @@
 //! Tests of encryption between drivers (03 §11). All but those in `budgets` run in virtual time,
 //! with the real handshake and cipher.
 
+mod authority;
 mod budgets;
 mod channels;
 mod fixture;

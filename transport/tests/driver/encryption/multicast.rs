@@ -17,7 +17,7 @@ use crate::world::{MS, SECOND};
 
 const GROUP: &str = "aeron:udp?endpoint=224.20.30.39:40456|fc=min";
 
-fn group(drivers: &mut Drivers, sender: usize, receivers: &[usize]) -> Line {
+pub(super) fn group(drivers: &mut Drivers, sender: usize, receivers: &[usize]) -> Line {
     let subscribe = |driver: &usize| drivers.world.subscribe(*driver, GROUP, STREAM);
     let subscriptions = receivers.iter().map(subscribe).collect();
     let publication = drivers.world.publish(sender, GROUP, STREAM);

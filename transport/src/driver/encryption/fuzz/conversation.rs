@@ -20,10 +20,8 @@ use taranis_runtime::{
 use crate::driver::{
     encryption::{
         Addresses, Binding, Counters, Encryption, EncryptionSettings, KeyWorker, Links, MS,
-        NonceAudit, Peers, PrivateKey, Protection, SECOND,
-        handshakes::initiations::Demand,
-        keys::{PRIVATE_MARK, encoded},
-        wire::KEY,
+        NonceAudit, Peers, Protection, SECOND, fuzz::text::signed_key,
+        handshakes::initiations::Demand, keys::encoded, wire::KEY,
     },
     event_log::EventLog,
 };
@@ -39,7 +37,7 @@ const RECOVERY_NS: i64 = 10 * SECOND;
 /// nonce may repeat, and the link must work afterwards.
 pub(super) fn check(script: &[u8]) {
     let mut script = script.iter().copied();
-    let mut network = Network::new(script.next().is_some_and(|it| it % 2 == 1));
+    let mut network = Network::new(script.next().unwrap_or(0));
     for _ in 0..STEPS_MAX {
         if network.step(&mut script).is_none() {
             break;
@@ -61,12 +59,33 @@ pub(super) fn samples() -> Vec<Vec<u8>> {
         0, 0, 1, 5, 1, 20, 1, 4, 0, 0, 1, 3, 6, 1, 2, 0, 0, 7, 1, 1, 8, 0, 0, 0, 0, 0x86, 1, 2, 3,
     ];
     let scripts = [&whole[..], &disturbed];
-    let both = |script| [0, 1].map(|is_multicast| [&[is_multicast][..], script].concat());
-    scripts.into_iter().flat_map(both).collect()
+    let in_each_setup = |script| [0, 1, 2, 3, 6, 7].map(|setup| [&[setup][..], script].concat());
+    scripts.into_iter().flat_map(in_each_setup).collect()
 }
 
 /// The key files and the entropy of a driver that trusts itself.
-struct Secrets;
+struct Secrets {
+    key: String,
+    trusted: String,
+}
+
+impl Secrets {
+    /// With `lists_another`, a signed key's handshake begins in the form for listed ones.
+    fn new(is_signed: bool, lists_another: bool) -> Self {
+        let (authority, key) = signed_key();
+        let mut trusted = match is_signed {
+            true => authority.trust_line(),
+            false => key.trust_line(),
+        };
+        if lists_another {
+            trusted += &format!("\nbob {}", encoded(&[2; KEY]));
+        }
+        let lines = key.file_text().0;
+        let lines = lines.lines().take(if is_signed { 3 } else { 2 });
+        let key = Vec::from_iter(lines).join("\n");
+        Self { key, trusted }
+    }
+}
 
 impl SecretSource for Secrets {
     fn fill_random(&self, into: &mut [u8]) -> io::Result<()> {
@@ -74,13 +93,12 @@ impl SecretSource for Secrets {
         Ok(())
     }
 
-    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        let key = PrivateKey::parse(&self.read_private(path)?).map_err(io::Error::other)?;
-        Ok(key.trust_line().into_bytes())
+    fn read(&self, _: &Path) -> io::Result<Vec<u8>> {
+        Ok(self.trusted.clone().into_bytes())
     }
 
     fn read_private(&self, _: &Path) -> io::Result<Vec<u8>> {
-        Ok(format!("{PRIVATE_MARK} ann {}", encoded(&[1; KEY])).into_bytes())
+        Ok(self.key.clone().into_bytes())
     }
 }
 
@@ -130,6 +148,7 @@ fn counters() -> Counters {
         handshakes: word(),
         handshakes_dropped: word(),
         refused_files: word(),
+        revoked_keys: word(),
     }
 }
 
@@ -158,9 +177,11 @@ impl End {
 }
 
 impl Network {
-    fn new(is_multicast: bool) -> Self {
+    fn new(setup: u8) -> Self {
+        let [is_multicast, is_signed, lists_another] = [1, 2, 4].map(|bit| setup & bit != 0);
+        let secrets = Arc::new(Secrets::new(is_signed, lists_another));
         let (settings, audit) = (EncryptionSettings::new("", ""), NonceAudit::default());
-        let loaded = Encryption::load(settings, Arc::new(Secrets)).ok().flatten();
+        let loaded = Encryption::load(settings, secrets).ok().flatten();
         let encryption = loaded.expect("the files are valid").audited(&audit);
         let (worker, [sender, receiver, _]) = encryption
             .with_lower_limits(2, Nanos(3 * SECOND))

@@ -3,7 +3,8 @@
 use crate::driver::encryption::{
     group_keys::GroupFrame,
     wire::{
-        GREETING, Index, KEY, Kind, Message, PROOF, Side, TAG, first_payload, handshake, header,
+        CERTIFICATE, GREETING, Index, KEY, Kind, Message, PROOF, Side, TAG, first_payload,
+        handshake, header,
     },
 };
 
@@ -32,7 +33,7 @@ pub(super) fn samples() -> Vec<Vec<u8>> {
 }
 
 /// Returns the shortest datagram of each kind that a unicast link has.
-pub(in crate::driver::encryption) fn messages() -> [Vec<u8>; 6] {
+pub(in crate::driver::encryption) fn messages() -> [Vec<u8>; 9] {
     let index = Index([1, 2, 3]);
     let first = [&[7; KEY][..], &first_payload(index, Side::Receiver, index)].concat();
     [
@@ -42,6 +43,13 @@ pub(in crate::driver::encryption) fn messages() -> [Vec<u8>; 6] {
         handshake(Kind::Third, index, &[7; PROOF]),
         handshake(Kind::UnknownIndex, index, &[]),
         header(7, Kind::Cookie, index).to_vec(),
+        handshake(
+            Kind::SignedFirst,
+            Index::NONE,
+            &[&first[..], &[0; CERTIFICATE]].concat(),
+        ),
+        handshake(Kind::SignedSecond, index, &[7; GREETING + CERTIFICATE]),
+        handshake(Kind::SignedThird, index, &[7; PROOF + CERTIFICATE]),
     ]
 }
 
@@ -52,11 +60,12 @@ pub(in crate::driver::encryption) fn encode(message: Message<'_>) -> Option<Vec<
         Message::Data(it) => [&header(it.counter, it.kind, it.index)[..], it.body, it.tag].concat(),
         Message::First(it) => {
             let payload = first_payload(it.initiator, it.side, it.member);
-            let header = header(it.cookie, Kind::First, it.owner);
-            [&header[..], &it.body[..KEY], &payload].concat()
+            let header = header(it.cookie, it.body.form.kinds()[0], it.owner);
+            let zeros = vec![0; it.body.form.extra()];
+            [&header[..], &it.body.bytes[..KEY], &payload, &zeros].concat()
         }
-        Message::Second(index, body) => handshake(Kind::Second, index, body),
-        Message::Third(index, body) => handshake(Kind::Third, index, body),
+        Message::Second(index, body) => handshake(body.form.kinds()[1], index, body.bytes),
+        Message::Third(index, body) => handshake(body.form.kinds()[2], index, body.bytes),
         Message::UnknownIndex(index) => handshake(Kind::UnknownIndex, index, &[]),
         Message::Cookie(index, cookie) => header(cookie, Kind::Cookie, index).to_vec(),
     })

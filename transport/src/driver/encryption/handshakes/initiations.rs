@@ -9,7 +9,7 @@ use super::quotas::{Claim, Quotas, Room};
 use crate::driver::encryption::{
     MS, Route, SECOND,
     primitives::Noise,
-    wire::{self, GREETING, Index, Kind, PROOF},
+    wire::{self, Form, Index},
 };
 
 /// The shortest and the longest pause before a message is repeated. They are those of SETUP frames.
@@ -42,6 +42,14 @@ pub(crate) enum Demand {
     Once,
 }
 
+/// Why and how a handshake begins.
+#[derive(Clone, Copy)]
+pub(crate) struct Purpose {
+    pub(super) form: Form,
+    pub(super) demand: Demand,
+    pub(super) is_renewal: bool,
+}
+
 enum Stage {
     /// The worker writes message 1, or reads message 2.
     Computing,
@@ -52,6 +60,7 @@ enum Stage {
 
 struct Initiation {
     index: Index,
+    form: Form,
     stage: Stage,
     /// The datagram to repeat, and the time at which it was written.
     message: Vec<u8>,
@@ -169,11 +178,16 @@ impl Initiations {
         &mut self,
         route: Route,
         index: Index,
-        (demand, is_renewal): (Demand, bool),
+        Purpose {
+            form,
+            demand,
+            is_renewal,
+        }: Purpose,
         now_ns: i64,
     ) {
         let initiation = Initiation {
             index,
+            form,
             stage: Stage::Computing,
             message: Vec::new(),
             written_ns: now_ns,
@@ -200,16 +214,10 @@ impl Initiations {
         }
     }
 
-    pub(crate) fn on_first(
-        &mut self,
-        index: Index,
-        noise: Noise,
-        first: &[u8; GREETING],
-        now_ns: i64,
-    ) {
+    pub(crate) fn on_first(&mut self, index: Index, noise: Noise, first: &[u8], now_ns: i64) {
         let owner = self.routes.get(&index).map_or(Index::NONE, |route| route.2);
-        let message = wire::handshake(Kind::First, owner, first);
         self.change(index, |it| {
+            let message = wire::handshake(it.form.kinds()[0], owner, first);
             it.enter(Stage::AwaitsSecond(noise), message, now_ns)
         });
     }
@@ -229,9 +237,18 @@ impl Initiations {
         }
     }
 
-    /// Takes the state of a handshake that waits for message 2, for the worker.
-    pub(super) fn take_noise(&mut self, index: Index) -> Option<Noise> {
-        let one = self.by_route.get_mut(self.routes.get(&index)?)?;
+    /// Lets a handshake begin again with certificates, and returns its route and its demand.
+    pub(super) fn sign(&mut self, index: Index) -> Option<(Route, Demand)> {
+        let route = self.computing(index)?;
+        let one = self.by_route.get_mut(&route)?;
+        one.form = Form::Signed;
+        Some((route, one.demand))
+    }
+
+    /// Takes the state of a handshake that waits for message 2 in this form, for the worker.
+    pub(super) fn take_noise(&mut self, index: Index, form: Form) -> Option<Noise> {
+        let one = self.by_route.get_mut(self.routes.get(&index)?);
+        let one = one.filter(|it| it.form == form)?;
         match std::mem::replace(&mut one.stage, Stage::Computing) {
             Stage::AwaitsSecond(noise) => Some(noise),
             other => {
@@ -245,15 +262,9 @@ impl Initiations {
         self.change(index, |it| it.stage = Stage::AwaitsSecond(noise));
     }
 
-    pub(crate) fn on_third(
-        &mut self,
-        index: Index,
-        remote: Index,
-        third: &[u8; PROOF],
-        now_ns: i64,
-    ) {
-        let message = wire::handshake(Kind::Third, remote, third);
+    pub(crate) fn on_third(&mut self, index: Index, remote: Index, third: &[u8], now_ns: i64) {
         self.change(index, |it| {
+            let message = wire::handshake(it.form.kinds()[2], remote, third);
             it.enter(Stage::AwaitsConfirmation, message, now_ns)
         });
     }

@@ -11,7 +11,6 @@ pub(super) mod worker;
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
-    sync::Arc,
 };
 
 use taranis_runtime::{
@@ -28,10 +27,10 @@ use super::{
     reports::{Problem, Report, Reporter},
     sockets::{Group, Sockets, post, post_empty},
     table::{Established, Table},
-    wire::{self, GREETING, Hello, Index, KEY, Kind, PROOF, Side},
+    wire::{self, Body, Form, Hello, Index, KEY, Kind, Side},
 };
 use cookies::Cookies;
-use initiations::{Demand, Due, Initiations};
+use initiations::{Demand, Due, Initiations, Purpose};
 use quotas::{Claim, Class, SourceLimits};
 use responses::Responses;
 use worker::{Answer, Lane, Session, Step, Task, WorkerQueues};
@@ -94,11 +93,25 @@ fn unanswered(peer: SocketAddr, had_encryption: bool) -> String {
     format!("{peer} does not answer the encryption handshake; {causes}")
 }
 
+fn untrusted(trust: &Trust, address: SocketAddr, key: &[u8; KEY]) -> String {
+    let cause = if trust.is_revoked(key) {
+        "is revoked"
+    } else if trust.has_authority() {
+        "is not trusted: encryption.trusted neither lists it nor names an authority that has signed it"
+    } else {
+        "is not trusted; to trust it, add its line from `taranis keys show FILE` to encryption.trusted"
+    };
+    format!(
+        "the driver at {address} is refused, because its key {} {cause}",
+        encoded(key)
+    )
+}
+
 /// The handshakes of one agent.
 pub(crate) struct Handshakes {
     side: Side,
     suite: Suite,
-    trust: Arc<Trust>,
+    trust: Trust,
     worker: WorkerQueues,
     rng: Ratchet,
     initiations: Initiations,
@@ -113,7 +126,7 @@ impl Handshakes {
     pub(super) fn new(
         side: Side,
         suite: Suite,
-        trust: Arc<Trust>,
+        trust: Trust,
         worker: WorkerQueues,
         mut rng: Ratchet,
     ) -> Self {
@@ -176,7 +189,7 @@ impl Handshakes {
     pub(super) fn want(&mut self, shared: &Shared, route: Route, demand: Demand) {
         if !self.initiations.want(route, demand, shared.now_ns) {
             let index = self.unused_index(&shared.table);
-            self.initiate(shared, (route, index), demand);
+            self.initiate(shared, route, index, demand);
         }
     }
 
@@ -193,18 +206,39 @@ impl Handshakes {
         if self.sources.admit(claim, shared.now_ns) && shared.table.has_room(route.0) {
             let index = self.unused_index(&shared.table);
             if self.initiations.claim_join(claim, index, shared.now_ns) {
-                return self.initiate(shared, (route, index), Demand::Once);
+                return self.initiate(shared, route, index, Demand::Once);
             }
         }
         shared.count_dropped();
     }
 
-    fn initiate(&mut self, shared: &Shared, (route, index): (Route, Index), demand: Demand) {
+    fn initiate(&mut self, shared: &Shared, route: Route, index: Index, demand: Demand) {
+        // A listed peer may be of a release that knows no other form.
+        let form = match self.trust.lists_keys() {
+            true => Form::Listed,
+            false => Form::Signed,
+        };
         let is_renewal = shared.table.is_linked(route);
-        self.initiations
-            .begin(route, index, (demand, is_renewal), shared.now_ns);
+        let purpose = Purpose {
+            form,
+            demand,
+            is_renewal,
+        };
+        self.initiations.begin(route, index, purpose, shared.now_ns);
+        self.request_first(shared, route, index, form, demand);
+    }
+
+    /// Has the worker write message 1.
+    fn request_first(
+        &mut self,
+        shared: &Shared,
+        route: Route,
+        index: Index,
+        form: Form,
+        demand: Demand,
+    ) {
         let group = shared.sockets.get(route.0).and_then(|socket| socket.group);
-        let task = Task::Initiate(self.side, group.map_or(Index::NONE, |it| it.tag));
+        let task = Task::Initiate(form, self.side, group.map_or(Index::NONE, |it| it.tag));
         let lane = shared.lane(route.0, demand == Demand::Once);
         self.worker.submit((index, route.1), task, lane);
     }
@@ -243,8 +277,8 @@ impl Handshakes {
             counters.forged.fetch_add(1);
             return;
         }
-        let ephemeral: [u8; KEY] = std::array::from_fn(|at| hello.body[at]);
-        let greeting = (route, hello.initiator, ephemeral);
+        let ephemeral: [u8; KEY] = std::array::from_fn(|at| hello.body.bytes[at]);
+        let greeting = (route, hello.initiator, ephemeral, hello.body.form);
         if let Some(answer) = self.responses.answer(&greeting) {
             if !answer.is_empty() {
                 post(net, route, answer);
@@ -286,28 +320,25 @@ impl Handshakes {
         let index = self.unused_index(&shared.table);
         self.responses.begin(index, greeting, claim, now_ns);
         let lane = shared.lane(socket, matches!(class, Class::Unknown | Class::Group));
-        self.worker
-            .submit((index, source), Task::Respond(*hello.body), lane);
+        self.worker.submit(
+            (index, source),
+            Task::Respond(hello.body.form, hello.body.bytes.to_vec()),
+            lane,
+        );
     }
 
     pub(super) fn on_cookie(&mut self, socket: Socket, index: Index, cookie: u32) {
         self.initiations.on_cookie(socket, index, cookie);
     }
 
-    pub(super) fn on_second(
-        &mut self,
-        shared: &Shared,
-        from: Route,
-        index: Index,
-        body: &[u8; GREETING],
-    ) {
+    pub(super) fn on_second(&mut self, shared: &Shared, from: Route, index: Index, body: Body<'_>) {
         if let Some(route) = self.initiations.awaiting_second(from.0, index)
             && self.admits(shared, route, from.1)
-            && let Some(noise) = self.initiations.take_noise(index)
+            && let Some(noise) = self.initiations.take_noise(index, body.form)
         {
             self.worker.submit(
                 (index, from.1),
-                Task::Finish(noise, *body),
+                Task::Finish(noise, body.form, body.bytes.to_vec()),
                 shared.lane(from.0, false),
             );
         }
@@ -318,20 +349,20 @@ impl Handshakes {
         shared: &mut Shared,
         net: &mut NetOut,
         (from, index): (Route, Index),
-        body: &[u8; PROOF],
+        body: Body<'_>,
     ) {
         if let Some(link) = shared.table.get(from.0, index) {
             // The initiator repeats message 3 if the confirmation was lost.
-            if link.third.as_ref() == Some(body) {
+            if link.third.as_deref() == Some(body.bytes) {
                 post_empty(net, link);
             }
         } else if let Some(route) = self.responses.awaiting_third(from.0, index)
             && self.admits(shared, route, from.1)
-            && let Some(noise) = self.responses.take_noise(index)
+            && let Some(noise) = self.responses.take_noise(index, body.form)
         {
             self.worker.submit(
                 (index, from.1),
-                Task::Accept(noise, *body),
+                Task::Accept(noise, body.bytes.to_vec()),
                 shared.lane(from.0, false),
             );
         }
@@ -364,6 +395,7 @@ impl Handshakes {
             match answer {
                 Answer::Step(about, step) => self.on_step(shared, net, about, step),
                 Answer::NewTrust(trust) => self.on_new_trust(shared, trust),
+                Answer::Certified(key, identity) => self.trust.insert(key, identity),
                 Answer::NewKey => {
                     // The handshakes that are under way use the old key.
                     self.initiations.retain(|_| false);
@@ -456,6 +488,11 @@ impl Handshakes {
                     None => self.responses.on_refused(index),
                 }
             }
+            Step::NeedsCertificates => {
+                if let Some((route, demand)) = self.initiations.sign(index) {
+                    self.request_first(shared, route, index, Form::Signed, demand);
+                }
+            }
             Step::Forged(noise) => {
                 shared.reporter.counters.forged.fetch_add(1);
                 if self.responses.computing(index).is_some() {
@@ -483,7 +520,7 @@ impl Handshakes {
             source,
         }: Counterpart,
         session: Session,
-        third: Option<[u8; PROOF]>,
+        third: Option<Vec<u8>>,
     ) -> Option<Established> {
         let (reporter, now_ns) = (&mut shared.reporter, shared.now_ns);
         let socket = shared.sockets.get(route.0)?;
@@ -496,11 +533,7 @@ impl Handshakes {
         let Some(identity) = self.trust.identity(&session.key) else {
             reporter.counters.refused_keys.fetch_add(1);
             reporter.report(Problem::Untrusted, address, now_ns, || {
-                format!(
-                    "the driver at {address} is refused, because its key {} is not trusted; to \
-                     trust it, add its line from `taranis keys show FILE` to encryption.trusted",
-                    encoded(&session.key)
-                )
+                untrusted(&self.trust, address, &session.key)
             });
             return None;
         };
@@ -518,6 +551,7 @@ impl Handshakes {
         }
         // The responder waits longer, so that both ends do not renew the link at once.
         let renewal_ns = self.suite.renewal_ns;
+        let renew_ns = now_ns + renewal_ns + third.as_ref().map_or(0, |_| renewal_ns / 10);
         Some(Established {
             sealer: Sealer::new(&self.suite, (Kind::Data, remote), session.secrets.0),
             opener: Opener::new(&self.suite, session.secrets.1, 0),
@@ -527,12 +561,12 @@ impl Handshakes {
             third,
             is_confirmed: false,
             active_ns: now_ns,
-            renew_ns: now_ns + renewal_ns + third.map_or(0, |_| renewal_ns / 10),
+            renew_ns,
         })
     }
 
     /// Ends the links whose key has been removed, has another name, or is no longer admitted.
-    fn on_new_trust(&mut self, shared: &mut Shared, trust: Arc<Trust>) {
+    fn on_new_trust(&mut self, shared: &mut Shared, trust: Trust) {
         shared.table.retain(|link| {
             let both = trust
                 .identity(&link.key)

@@ -8,14 +8,15 @@ use super::quotas::{Claim, Quotas, Room};
 use crate::driver::encryption::{
     Route, SECOND,
     primitives::Noise,
-    wire::{self, GREETING, Index, KEY, Kind},
+    wire::{self, Form, Index, KEY},
 };
 
 /// The time after which a handshake is forgotten.
 const TIMEOUT_NS: i64 = 2 * SECOND;
 
-/// What identifies a message 1: its route, the initiator's index and its ephemeral key.
-pub(crate) type Greeting = (Route, Index, [u8; KEY]);
+/// What identifies a message 1: its route, the initiator's index, its ephemeral key and its form. A copy in the shorter form
+/// must not get the longer answer.
+pub(crate) type Greeting = (Route, Index, [u8; KEY], Form);
 
 enum Stage {
     /// The worker writes message 2, or reads message 3.
@@ -93,12 +94,12 @@ impl Responses {
         &mut self,
         index: Index,
         noise: Noise,
-        second: &[u8; GREETING],
+        second: &[u8],
     ) -> Option<(Route, &[u8])> {
         let (route, initiator) = self.computing(index)?;
         let one = self.by_index.get_mut(&index)?;
         one.stage = Stage::AwaitsThird(noise);
-        one.answer = wire::handshake(Kind::Second, initiator, second);
+        one.answer = wire::handshake(one.greeting.3.kinds()[1], initiator, second);
         Some((route, &one.answer))
     }
 
@@ -111,9 +112,10 @@ impl Responses {
         matches!(one.stage, Stage::AwaitsThird(_)).then_some(one.greeting.0)
     }
 
-    /// Takes the state of a handshake that waits for message 3, for the worker.
-    pub(super) fn take_noise(&mut self, index: Index) -> Option<Noise> {
-        let one = self.by_index.get_mut(&index)?;
+    /// Takes the state of a handshake that waits for message 3 in this form, for the worker.
+    pub(super) fn take_noise(&mut self, index: Index, form: Form) -> Option<Noise> {
+        let one = self.by_index.get_mut(&index);
+        let one = one.filter(|it| it.greeting.3 == form)?;
         match std::mem::replace(&mut one.stage, Stage::Computing) {
             Stage::AwaitsThird(noise) => Some(noise),
             other => {
@@ -185,7 +187,7 @@ mod tests {
         for number in 0..10_000 {
             if responses.make_room(claim, number.into()) {
                 let route = (socket, SocketAddr::new(source, number), Index::NONE);
-                let greeting = (route, Index::NONE, [0; KEY]);
+                let greeting = (route, Index::NONE, [0; KEY], Form::Listed);
                 responses.begin(index(number), greeting, claim, number.into());
             }
         }

@@ -1,14 +1,13 @@
 //! The agent that does the slow work of encryption for the other agents: the curve
 //! arithmetic of handshakes, and reading the key files (spec 03 §11.6).
 
-use std::{net::SocketAddr, sync::Arc};
+use std::net::SocketAddr;
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     io::Socket,
-    mem::Word64,
     scheduler::Probe,
     wakers::WakerRegistry,
 };
@@ -16,10 +15,15 @@ use taranis_runtime::{
 use super::fair_queue::FairQueue;
 use crate::driver::encryption::{
     MS,
-    keys::{files::KeyFiles, ratchet::Ratchet, trust::Trust},
+    keys::{
+        authority::Certificate,
+        files::KeyFiles,
+        ratchet::Ratchet,
+        trust::{Identity, Trust},
+    },
     primitives::Noise,
-    reports::Report,
-    wire::{self, GREETING, Index, KEY, PROOF, Secret, Side},
+    reports::{Counters, Report},
+    wire::{self, Form, Index, KEY, Secret, Side},
 };
 
 /// The interval between two reads of the key files.
@@ -28,13 +32,13 @@ const RELOAD_NS: i64 = 250 * MS;
 /// A step of a handshake.
 pub(crate) enum Task {
     /// Write message 1, with the socket's tag in its multicast group.
-    Initiate(Side, Index),
+    Initiate(Form, Side, Index),
     /// Read message 1, and write message 2.
-    Respond([u8; GREETING]),
+    Respond(Form, Vec<u8>),
     /// Read message 2, and write message 3.
-    Finish(Noise, [u8; GREETING]),
+    Finish(Noise, Form, Vec<u8>),
     /// Read message 3.
-    Accept(Noise, [u8; PROOF]),
+    Accept(Noise, Vec<u8>),
 }
 
 /// The result of a complete handshake.
@@ -47,11 +51,13 @@ pub(crate) struct Session {
 
 /// The result of a [`Task`], with the message to send.
 pub(crate) enum Step {
-    Initiated(Noise, [u8; GREETING]),
-    Responded(Noise, [u8; GREETING]),
+    Initiated(Noise, Vec<u8>),
+    Responded(Noise, Vec<u8>),
     /// It includes the responder's index.
-    Finished(Session, Index, [u8; PROOF]),
-    Accepted(Session, [u8; PROOF]),
+    Finished(Session, Index, Vec<u8>),
+    Accepted(Session, Vec<u8>),
+    /// Both ends use certificates, so the handshake must begin again in the form that has them.
+    NeedsCertificates,
     /// The message was not authentic. The handshake still waits for the real one.
     Forged(Noise),
     Failed,
@@ -61,7 +67,9 @@ pub(crate) enum Step {
 pub(crate) enum Answer {
     /// The result of a task, with the index and the source address that it was submitted with.
     Step((Index, SocketAddr), Step),
-    NewTrust(Arc<Trust>),
+    NewTrust(Trust),
+    /// A peer has shown a valid certificate. This precedes the result of its handshake.
+    Certified([u8; KEY], Identity),
     NewKey,
 }
 
@@ -133,7 +141,7 @@ pub struct KeyWorker {
     waiting: FairQueue<(usize, Lane), Job>,
     agents: Vec<Sender<Answer>>,
     reports: Sender<Report>,
-    refused_files: Word64,
+    counters: Counters,
     reload_ns: i64,
 }
 
@@ -142,18 +150,25 @@ impl KeyWorker {
         files: KeyFiles,
         rng: Ratchet,
         reports: Sender<Report>,
-        refused_files: Word64,
+        counters: Counters,
     ) -> Self {
-        Self {
+        let this = Self {
             files,
             rng,
             submitted: unbounded(),
             waiting: FairQueue::new(),
             agents: Vec::new(),
             reports,
-            refused_files,
+            counters,
             reload_ns: i64::MIN,
-        }
+        };
+        this.count_revocations();
+        this
+    }
+
+    fn count_revocations(&self) {
+        let count = self.files.trust().revocations();
+        self.counters.revoked_keys.store_release(count as i64);
     }
 
     /// Returns the queues for another agent.
@@ -175,34 +190,63 @@ impl KeyWorker {
         Noise::start(is_initiator, self.files.key().private(), self.rng.secret())
     }
 
+    /// Returns this driver's certificate as the payload of a message.
+    fn certificate(&self, form: Form) -> &[u8] {
+        let own = self.files.key().certificate();
+        &own.unwrap_or(&Certificate::NONE).0[..form.extra()]
+    }
+
+    /// Ends a handshake. If `certificate` is valid, all agents trust the peer's key from now on.
+    fn session(&mut self, noise: Noise, certificate: &[u8]) -> Option<Session> {
+        let (key, send, receive) = noise.finish()?;
+        if let Ok(certificate) = certificate.try_into().map(Certificate)
+            && let Some(identity) = self.files.trust_mut().learn(&key, &certificate)
+        {
+            self.tell_all(|| Answer::Certified(key, identity.clone()));
+        }
+        let secrets = (send, receive);
+        Some(Session { key, secrets })
+    }
+
+    fn tell_all(&self, answer: impl Fn() -> Answer) {
+        for agent in &self.agents {
+            // The send fails only if the other agent has stopped.
+            let _ = agent.send(answer());
+        }
+    }
+
     fn compute(&mut self, index: Index, task: Task) -> Option<Step> {
-        let session = |noise: Noise| {
-            let (key, send, receive) = noise.finish()?;
-            let secrets = (send, receive);
-            Some(Session { key, secrets })
-        };
+        let uses_certificates = self.files.uses_certificates();
         Some(match task {
-            Task::Initiate(side, member) => {
+            Task::Initiate(form, side, member) => {
                 let mut noise = self.start(true)?;
-                let first = noise.write(&wire::first_payload(index, side, member))?;
+                let payload = wire::first_payload(index, side, member);
+                let first =
+                    noise.write(&[&payload, &Certificate::NONE.0[..form.extra()]].concat())?;
                 Step::Initiated(noise, first)
             }
-            Task::Respond(first) => {
+            Task::Respond(form, first) => {
                 let mut noise = self.start(false)?;
-                noise.read::<{ GREETING - KEY }>(&first)?;
-                let [low, middle, high] = index.0;
-                let second = noise.write(&[low, middle, high, 0])?;
+                noise.read(&first)?;
+                let payload = [
+                    &index.0[..],
+                    &[uses_certificates.into()],
+                    self.certificate(form),
+                ];
+                let second = noise.write(&payload.concat())?;
                 Step::Responded(noise, second)
             }
-            Task::Finish(mut noise, second) => match noise.read::<4>(&second) {
-                Some([low, middle, high, _]) => {
-                    let third = noise.write(&[])?;
-                    Step::Finished(session(noise)?, Index([low, middle, high]), third)
+            Task::Finish(mut noise, form, second) => match noise.read(&second).as_deref() {
+                Some([_, _, _, 1]) if uses_certificates => Step::NeedsCertificates,
+                Some([low, middle, high, _, certificate @ ..]) => {
+                    let third = noise.write(self.certificate(form))?;
+                    let remote = Index([*low, *middle, *high]);
+                    Step::Finished(self.session(noise, certificate)?, remote, third)
                 }
-                None => Step::Forged(noise),
+                _ => Step::Forged(noise),
             },
-            Task::Accept(mut noise, third) => match noise.read::<0>(&third) {
-                Some([]) => Step::Accepted(session(noise)?, third),
+            Task::Accept(mut noise, third) => match noise.read(&third) {
+                Some(certificate) => Step::Accepted(self.session(noise, &certificate)?, third),
                 None => Step::Forged(noise),
             },
         })
@@ -223,26 +267,20 @@ impl KeyWorker {
         true
     }
 
-    /// Reads the files again, and returns whether anything has changed. A send fails only if the
-    /// other agent has stopped.
+    /// Reads the files again, and returns whether anything has changed.
     fn reload(&mut self) -> bool {
         let changes = self.files.reload();
-        for agent in &self.agents {
-            if changes.has_new_trust {
-                let _ = agent.send(Answer::NewTrust(self.files.trust().clone()));
-            }
-            if changes.has_new_key {
-                let _ = agent.send(Answer::NewKey);
-            }
-        }
         if changes.has_new_trust {
-            tracing::info!("the trust file now has {} keys", self.files.trust().keys());
+            self.tell_all(|| Answer::NewTrust(self.files.trust().clone()));
+            self.count_revocations();
+            tracing::info!("the trust file now has {}", self.files.trust().summary());
         }
         if changes.has_new_key {
+            self.tell_all(|| Answer::NewKey);
             tracing::info!("this driver's key is now {}", self.files.key().trust_line());
         }
         for refusal in &changes.refusals {
-            self.refused_files.fetch_add(1);
+            self.counters.refused_files.fetch_add(1);
             let text = format!("{refusal}; its previous contents stay in use");
             let _ = self.reports.send(Report::Problem(text));
         }

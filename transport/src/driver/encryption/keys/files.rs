@@ -74,7 +74,7 @@ pub(crate) struct KeyFiles {
     key_file: Watched,
     trust_file: Watched,
     key: PrivateKey,
-    trust: Arc<Trust>,
+    trust: Trust,
 }
 
 impl KeyFiles {
@@ -86,16 +86,13 @@ impl KeyFiles {
         let key_file = Watched::new("key", &settings.key, source.read_private(&settings.key));
         let trust_file = Watched::new("trusted", &settings.trusted, source.read(&settings.trusted));
         let key = key_file.parse(PrivateKey::parse);
-        match (
-            key,
-            trust_file.parse(|file| Trust::default().successor(file)),
-        ) {
+        match (key, trust_file.parse(Trust::parse)) {
             (Ok(key), Ok(trust)) => Ok(Self {
                 source,
                 key_file,
                 trust_file,
                 key,
-                trust: Arc::new(trust),
+                trust,
             }),
             (key, trust) => Err(key.err().into_iter().chain(trust.err()).collect()),
         }
@@ -109,8 +106,17 @@ impl KeyFiles {
         &self.key
     }
 
-    pub(crate) fn trust(&self) -> &Arc<Trust> {
+    pub(crate) fn trust(&self) -> &Trust {
         &self.trust
+    }
+
+    pub(crate) fn trust_mut(&mut self) -> &mut Trust {
+        &mut self.trust
+    }
+
+    /// Returns whether this driver shows a certificate, or accepts one.
+    pub(crate) fn uses_certificates(&self) -> bool {
+        self.key.certificate().is_some() || self.trust.has_authority()
     }
 
     pub(crate) fn reload(&mut self) -> Changes {
@@ -128,7 +134,7 @@ impl KeyFiles {
         let read = self.source.read(&self.trust_file.path);
         if self.trust_file.has_changed(read) {
             match self.trust_file.parse(|file| self.trust.successor(file)) {
-                Ok(trust) => (self.trust, changes.has_new_trust) = (Arc::new(trust), true),
+                Ok(trust) => (self.trust, changes.has_new_trust) = (trust, true),
                 Err(refusal) => changes.refusals.push(refusal),
             }
         }

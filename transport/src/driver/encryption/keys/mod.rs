@@ -1,6 +1,7 @@
 //! The text form of keys. A line is `NAME KEY GROUP,…` with the key in Base64. A key file has one
-//! such line, behind a word that marks the key as private.
+//! such line, behind a word that marks the key as private, and may have a line with its signature.
 
+pub(super) mod authority;
 pub(super) mod files;
 pub(super) mod ratchet;
 pub(super) mod trust;
@@ -14,6 +15,7 @@ use base64::{
 use taranis_runtime::io::{SecretSource, whole_file::decode};
 use zeroize::Zeroizing;
 
+use self::authority::{Certificate, NamedKey};
 use super::{
     primitives::{is_weak, public_key},
     wire::KEY,
@@ -22,6 +24,8 @@ use crate::security::Secret;
 
 /// The first word of the line in a key file.
 pub(super) const PRIVATE_MARK: &str = "taranis-private-key";
+/// The first word of the line with an authority's signature.
+const SIGNATURE_MARK: &str = "taranis-signature";
 /// The maximum length of a name. It is shorter than a key in Base64, so a message that quotes a
 /// name never quotes a misplaced key.
 const NAME_MAX: usize = 40;
@@ -54,6 +58,26 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
+    fn generate(name: &str, groups: &str, source: &dyn SecretSource) -> Result<Self, KeyError> {
+        let mut entry = Self {
+            name: checked_name(name).map_err(KeyError::Invalid)?,
+            key: [0; KEY].into(),
+            groups: names(groups).map_err(KeyError::Invalid)?,
+        };
+        if entry.groups.contains(&entry.name) {
+            return Err(KeyError::Invalid(name_is_group(name)));
+        }
+        source.fill_random(&mut *entry.key)?;
+        Ok(entry)
+    }
+
+    /// Returns the line with `key`, which is the entry's own or the public one of that.
+    fn line(&self, key: &[u8; KEY]) -> String {
+        let Self { name, groups, .. } = self;
+        let space = if groups.is_empty() { "" } else { " " };
+        format!("{name} {}{space}{}", encoded(key), groups.join(","))
+    }
+
     pub(super) fn parse(line: &str) -> Result<Self, String> {
         let (name, rest) = first_word(line);
         let (encoded, groups) = first_word(rest);
@@ -76,6 +100,7 @@ impl Entry {
 pub struct PrivateKey {
     entry: Entry,
     public: [u8; KEY],
+    certificate: Option<Certificate>,
 }
 
 impl PrivateKey {
@@ -84,16 +109,7 @@ impl PrivateKey {
     /// # Errors
     /// Fails if a name is invalid, or if `source` provides no random bytes.
     pub fn generate(name: &str, groups: &str, source: &dyn SecretSource) -> Result<Self, KeyError> {
-        let mut entry = Entry {
-            name: checked_name(name).map_err(KeyError::Invalid)?,
-            key: [0; KEY].into(),
-            groups: names(groups).map_err(KeyError::Invalid)?,
-        };
-        if entry.groups.contains(&entry.name) {
-            return Err(KeyError::Invalid(name_is_group(name)));
-        }
-        source.fill_random(&mut *entry.key)?;
-        Self::of(entry)
+        Self::of(Entry::generate(name, groups, source)?)
     }
 
     /// Parses a key file.
@@ -113,36 +129,59 @@ impl PrivateKey {
         if mark != PRIVATE_MARK {
             return Err(invalid(&format!("line {number} is not a private key")));
         }
-        if let Some((number, _)) = lines.next() {
-            return Err(invalid(&format!("line {number} follows the key")));
+        let at = |number| move |fault| invalid(&format!("line {number}: {fault}"));
+        let mut key = Self::of(Entry::parse(line).map_err(at(number))?)?;
+        for (number, line) in lines {
+            let ((SIGNATURE_MARK, text), None) = (first_word(line), &key.certificate) else {
+                return Err(invalid(&format!("line {number} follows the key")));
+            };
+            let signed =
+                authority::signature(text).and_then(|it| Certificate::new(&key.entry, &it));
+            key.certificate = Some(signed.map_err(at(number))?);
         }
-        Self::of(Entry::parse(line).map_err(|fault| invalid(&format!("line {number}: {fault}")))?)
+        Ok(key)
     }
 
     fn of(entry: Entry) -> Result<Self, KeyError> {
         let public = public_key(&entry.key).ok_or(KeyError::NotBuilt)?;
         check_strength(&entry.name, &public).map_err(KeyError::Invalid)?;
-        Ok(Self { entry, public })
+        Ok(Self {
+            entry,
+            public,
+            certificate: None,
+        })
     }
 
     /// Returns the contents of the key file.
     pub fn file_text(&self) -> Secret {
-        let line = self.line(&self.entry.key);
+        let line = self.entry.line(&self.entry.key);
+        let signed = self.certificate.as_ref().map(Certificate::signature);
+        let signed = signed.map(|it| format!("{SIGNATURE_MARK} {}\n", BASE64.encode(it)));
         Secret(format!(
-            "# Keep this file secret. `taranis keys show FILE` prints the line for trust files.\n\
-             {PRIVATE_MARK} {line}\n"
+            "# Keep this file secret. `taranis keys show FILE` prints its public key.\n\
+             {PRIVATE_MARK} {line}\n{}",
+            signed.unwrap_or_default()
         ))
     }
 
     /// Returns the line with the public key, for the trust files of other drivers.
     pub fn trust_line(&self) -> String {
-        self.line(&self.public)
+        self.entry.line(&self.public)
     }
 
-    fn line(&self, key: &[u8; KEY]) -> String {
-        let Entry { name, groups, .. } = &self.entry;
-        let space = if groups.is_empty() { "" } else { " " };
-        format!("{name} {}{space}{}", encoded(key), groups.join(","))
+    /// Returns the public key with its name.
+    pub fn named(&self) -> NamedKey {
+        let (name, key) = (self.entry.name.clone(), self.public);
+        NamedKey { name, key }
+    }
+
+    /// Returns its groups, separated by commas.
+    pub fn groups(&self) -> String {
+        self.entry.groups.join(",")
+    }
+
+    pub(super) fn certificate(&self) -> Option<&Certificate> {
+        self.certificate.as_ref()
     }
 
     pub(super) fn private(&self) -> &[u8; KEY] {

@@ -4,15 +4,28 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use taranis_runtime::io::whole_file::decode;
 
-use super::{Entry, KeyError, PRIVATE_MARK, check_strength, first_word, lines, name_is_group};
-use crate::driver::encryption::{binding::PeerId, settings::Peers, wire::KEY};
+use super::{
+    Entry, KeyError, PRIVATE_MARK,
+    authority::{AUTHORITY_MARK, Authority, Certificate, NamedKey},
+    check_strength, first_word, lines, name_is_group,
+};
+use crate::driver::encryption::{
+    binding::PeerId, primitives::is_verifying_key, settings::Peers, wire::KEY,
+};
+
+/// The first words of the lines that list no driver. They are invalid names, so a release that does not know them
+/// refuses the file.
+pub(super) const AUTHORITY: &str = "@authority";
+const REVOKED: &str = "@revoked";
 
 /// A trusted driver.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) id: PeerId,
     pub(crate) name: String,
     groups: Vec<String>,
+    /// The authority that has signed the key, unless the file lists it.
+    signer: Option<[u8; KEY]>,
 }
 
 impl Identity {
@@ -21,15 +34,53 @@ impl Identity {
     }
 }
 
-/// The contents of a trust file.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Trust {
+/// The contents of a trust file. A running driver adds the signed keys that peers have shown to it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Trust {
     by_key: BTreeMap<[u8; KEY], Identity>,
-    /// The id of each name that this file or an earlier version of it has listed.
+    /// The id of each name that has ever been trusted.
     ids: BTreeMap<String, PeerId>,
+    authorities: BTreeSet<[u8; KEY]>,
+    revoked: BTreeSet<[u8; KEY]>,
+    /// Whether the file lists a key that is not revoked.
+    lists_keys: bool,
 }
 
 impl Trust {
+    /// Parses a trust file.
+    ///
+    /// # Errors
+    /// Fails if a line is invalid, or if the file admits nobody.
+    pub fn parse(file: &[u8]) -> Result<Self, KeyError> {
+        Self::default().successor(file)
+    }
+
+    /// Returns the keys of the drivers and the authorities that the file names and does not revoke.
+    pub fn listed(&self) -> Vec<NamedKey> {
+        let listed = self.by_key.iter().filter(|(_, it)| it.signer.is_none());
+        let drivers = listed.map(|(key, it)| (&*it.name, key));
+        let all = self
+            .authorities
+            .iter()
+            .map(|key| (Authority::NAME, key))
+            .chain(drivers);
+        all.map(|(name, key)| NamedKey {
+            name: name.to_owned(),
+            key: *key,
+        })
+        .collect()
+    }
+
+    /// Returns the number of revoked keys. Revocations are only ever added, so a newer file has more.
+    pub fn revocations(&self) -> usize {
+        self.revoked.len()
+    }
+
+    /// Returns the line that revokes `key`, unless the file has it.
+    pub fn missing_revocation(&self, key: &NamedKey) -> Option<String> {
+        (!self.is_revoked(&key.key)).then(|| format!("{REVOKED} {key}"))
+    }
+
     /// Parses the next version of the file. Each name keeps its id.
     pub(crate) fn successor(&self, file: &[u8]) -> Result<Self, KeyError> {
         let invalid = |fault: &str| {
@@ -38,16 +89,19 @@ impl Trust {
             ))
         };
         let mut next = Self {
-            by_key: BTreeMap::new(),
             ids: self.ids.clone(),
+            ..Self::default()
         };
         let text = decode(file).map_err(|error| invalid(&error.to_string()))?;
         for (number, line) in lines(&text) {
             next.add(line, self)
                 .map_err(|fault| invalid(&format!("line {number}: {fault}")))?;
         }
+        next.by_key.retain(|key, _| !next.revoked.contains(key));
+        next.authorities.retain(|key| !next.revoked.contains(key));
+        next.lists_keys = !next.by_key.is_empty();
         // A failed command or an empty secret leaves such a file, which would revoke every key.
-        if next.by_key.is_empty() {
+        if !next.lists_keys && !next.has_authority() {
             return Err(invalid("it lists no key"));
         }
         // Otherwise a driver could gain a group's access by its name.
@@ -55,33 +109,99 @@ impl Trust {
         if let Some(both) = next.by_key.values().find(|it| groups.contains(&it.name)) {
             return Err(KeyError::Invalid(name_is_group(&both.name)));
         }
+        for (key, identity) in &self.by_key {
+            let is_signed = identity
+                .signer
+                .is_some_and(|it| next.authorities.contains(&it));
+            if is_signed && next.is_unknown(key) {
+                next.insert(*key, identity.clone());
+            }
+        }
         Ok(next)
     }
 
+    /// Returns whether a trusted driver may be in this group. An authority may have signed any.
     pub(crate) fn has_group(&self, group: &str) -> bool {
         let mut groups = self.by_key.values().flat_map(|it| &it.groups);
-        groups.any(|it| it == group)
+        self.has_authority() || groups.any(|it| it == group)
+    }
+
+    pub(crate) fn has_authority(&self) -> bool {
+        !self.authorities.is_empty()
+    }
+
+    pub(crate) const fn lists_keys(&self) -> bool {
+        self.lists_keys
+    }
+
+    pub(crate) fn is_revoked(&self, key: &[u8; KEY]) -> bool {
+        self.revoked.contains(key)
+    }
+
+    fn is_unknown(&self, key: &[u8; KEY]) -> bool {
+        !self.by_key.contains_key(key) && !self.is_revoked(key)
+    }
+
+    /// Trusts an unknown key from now on, if an authority has signed its certificate. Returns the new identity.
+    pub(crate) fn learn(&mut self, key: &[u8; KEY], certificate: &Certificate) -> Option<Identity> {
+        let mut authorities = self.authorities.iter().filter(|_| self.is_unknown(key));
+        let (signer, entry) =
+            authorities.find_map(|it| Some((*it, certificate.verify(key, it)?)))?;
+        let identity = self.identify(entry, Some(signer));
+        self.insert(*key, identity.clone());
+        Some(identity)
+    }
+
+    /// Adds a key that another copy has learned.
+    pub(crate) fn insert(&mut self, key: [u8; KEY], identity: Identity) {
+        self.ids.insert(identity.name.clone(), identity.id);
+        self.by_key.insert(key, identity);
+    }
+
+    fn identify(&mut self, entry: Entry, signer: Option<[u8; KEY]>) -> Identity {
+        let Entry { name, groups, .. } = entry;
+        let unused = PeerId(self.ids.len());
+        let id = *self.ids.entry(name.clone()).or_insert(unused);
+        Identity {
+            id,
+            name,
+            groups,
+            signer,
+        }
     }
 
     fn add(&mut self, line: &str, previous: &Self) -> Result<(), String> {
-        if first_word(line).0 == PRIVATE_MARK {
-            return Err("it holds a private key".to_owned());
+        match first_word(line) {
+            (PRIVATE_MARK | AUTHORITY_MARK, _) => return Err("it holds a private key".to_owned()),
+            (AUTHORITY, rest) => {
+                let Entry { name, key, .. } = Entry::parse(rest)?;
+                if !is_verifying_key(&key) {
+                    return Err(format!("the key of `{name}` is no authority's"));
+                }
+                self.authorities.insert(*key);
+            }
+            (REVOKED, rest) => {
+                self.revoked.insert(*Entry::parse(rest)?.key);
+            }
+            _ => self.list(Entry::parse(line)?, previous)?,
         }
-        let Entry { name, key, groups } = Entry::parse(line)?;
+        Ok(())
+    }
+
+    fn list(&mut self, entry: Entry, previous: &Self) -> Result<(), String> {
+        let key = *entry.key;
         // The check is slow, so only a new key gets it.
         if previous.identity(&key).is_none() {
-            check_strength(&name, &key)?;
+            check_strength(&entry.name, &key)?;
         }
-        let unused = PeerId(self.ids.len());
-        let id = *self.ids.entry(name.clone()).or_insert(unused);
-        let identity = Identity { id, name, groups };
-        match self.by_key.get(&*key) {
+        let identity = self.identify(entry, None);
+        match self.by_key.get(&key) {
             Some(earlier) if *earlier != identity => Err(format!(
                 "its key is already listed, for `{}`, with another name or other groups",
                 earlier.name
             )),
             _ => {
-                self.by_key.insert(*key, identity);
+                self.by_key.insert(key, identity);
                 Ok(())
             }
         }
@@ -91,7 +211,7 @@ impl Trust {
         self.by_key.get(key)
     }
 
-    /// Returns whether a later version of the file has removed or changed any line of this one.
+    /// Returns whether a later version of the file has removed, revoked or changed any key of this one.
     pub(crate) fn is_narrowed_by(&self, later: &Self) -> bool {
         self.by_key
             .iter()
@@ -103,8 +223,14 @@ impl Trust {
         found.map(|(name, _)| name.as_str())
     }
 
-    pub(crate) fn keys(&self) -> usize {
-        self.by_key.len()
+    /// Describes the file for the log.
+    pub(crate) fn summary(&self) -> String {
+        let authorities = self.authorities.len();
+        let listed = self.listed().len() - authorities;
+        format!(
+            "{listed} keys, {authorities} authorities and {} revocations",
+            self.revocations()
+        )
     }
 }
 
@@ -121,8 +247,7 @@ mod tests {
     }
 
     fn parse(file: impl AsRef<[u8]>) -> Result<Trust, String> {
-        let parsed = Trust::default().successor(file.as_ref());
-        parsed.map_err(|error| error.to_string())
+        Trust::parse(file.as_ref()).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -177,6 +302,15 @@ mod tests {
             ),
             (format!("eve {new} a b"), r#"the name "a b" is invalid"#),
             (format!("eve {old}"), "already listed, for `ann`"),
+            (format!("@revoked {new}"), "a name has 44 characters"),
+            (
+                format!("@authorty ca {new}"),
+                "the name \"@authorty\" is invalid",
+            ),
+            (
+                format!("{AUTHORITY_MARK} ca {new}"),
+                "it holds a private key",
+            ),
             (format!("members {new}"), "both a driver and a group"),
             (
                 format!("{PRIVATE_MARK} eve {new}"),
