@@ -37,7 +37,7 @@ class Check:
         self.is_disk_empty = True
 
     def install(self):
-        run(self.taranis, "cluster", "init-config", "--production", "--hosts", HOSTNAME, "--into", self.prod)
+        run(self.taranis, "cluster", "init-config", "--production", "--example", "--hosts", HOSTNAME, "--into", self.prod)
         self.guest.replace_data_disk("ext4")
         self.guest.boot()
         for path in [self.work / "taranis.deb", self.prod / "node-0", self.prod / "backup"]:

@@ -39,36 +39,44 @@ x-node: &node
   restart: unless-stopped
 
 services:
-  # This writes the keys once, and gives clients a volume without the members' keys.
+  # This writes the keys once, and gives each member and the clients a volume with only their own.
   keys:
     <<: *container
     entrypoint: [sh, -ec]
     command:
       - test -e trusted || taranis cluster init-config --hosts node-0,node-1,node-2 > /dev/null;
-        cp client.key trusted /var/lib/taranis-client
+        cp client.key trusted /var/lib/taranis-client;
+        cp node-0.key trusted /var/lib/taranis-0;
+        cp node-1.key trusted /var/lib/taranis-1;
+        cp node-2.key trusted /var/lib/taranis-2
     healthcheck: { disable: true }
-    volumes: ["keys:/var/lib/taranis", "client-keys:/var/lib/taranis-client"]
+    volumes:
+      - keys:/var/lib/taranis
+      - client-keys:/var/lib/taranis-client
+      - node-0-keys:/var/lib/taranis-0
+      - node-1-keys:/var/lib/taranis-1
+      - node-2-keys:/var/lib/taranis-2
   node-0:
     <<: *node
     environment:
       <<: *environment
       AERON_CLUSTER_MEMBER_ID: "0"
       TARANIS_ENCRYPTION_KEY: /keys/node-0.key
-    volumes: ["node-0:/var/lib/taranis", "keys:/keys:ro"]
+    volumes: ["node-0:/var/lib/taranis", "node-0-keys:/keys:ro"]
   node-1:
     <<: *node
     environment:
       <<: *environment
       AERON_CLUSTER_MEMBER_ID: "1"
       TARANIS_ENCRYPTION_KEY: /keys/node-1.key
-    volumes: ["node-1:/var/lib/taranis", "keys:/keys:ro"]
+    volumes: ["node-1:/var/lib/taranis", "node-1-keys:/keys:ro"]
   node-2:
     <<: *node
     environment:
       <<: *environment
       AERON_CLUSTER_MEMBER_ID: "2"
       TARANIS_ENCRYPTION_KEY: /keys/node-2.key
-    volumes: ["node-2:/var/lib/taranis", "keys:/keys:ro"]
+    volumes: ["node-2:/var/lib/taranis", "node-2-keys:/keys:ro"]
   # `docker compose run client COMMAND` runs a `taranis` command with the client's key.
   client:
     <<: *container
@@ -87,3 +95,6 @@ volumes:
   node-0:
   node-1:
   node-2:
+  node-0-keys:
+  node-1-keys:
+  node-2-keys:

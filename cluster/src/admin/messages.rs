@@ -36,7 +36,7 @@ sbe::messages! {
     }
 
     /// A member's state, and what it knows about the other members.
-    Report<'a> = 1041 version 25, block 292 {
+    Report<'a> = 1041 version 26, block 300 {
         token: i64,
         challenge: i64,
         cluster_id: i32,
@@ -92,6 +92,8 @@ sbe::messages! {
         refuses_recordings: bool = since 25 or false,
         /// Whether the driver has no room for another counter.
         has_all_counters: bool = since 25 or false,
+        /// The number of keys that its trust file revokes.
+        revocations: i64 = since 26 or 0,
         ;
         members: Group<'a, Peer<'a>>,
         version: &'a str,

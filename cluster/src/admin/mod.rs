@@ -36,3 +36,5 @@ pub(crate) const MS: i64 = 1_000_000;
 pub(crate) fn channel_to(endpoint: &str) -> String {
     format!("aeron:udp?endpoint={endpoint}|term-length={TERM_LENGTH}|mtu=1408|linger=0|alias=admin")
 }
+/// The variable with which the admin's script names the directory that `init-config` has written.
+pub(crate) const DEPLOYMENT_VARIABLE: &str = "TARANIS_DEPLOYMENT";

@@ -30,11 +30,31 @@ pub(crate) struct BackupInfo {
     pub(crate) snapshots: Vec<Snapshot>,
 }
 
-/// Returns the commit position that a member sends to a backup node, between its response and the
-/// trailer. A member may send none, as a Java member does.
-pub(crate) fn commit_position(response: &BackupResponse<'_>, message: &[u8]) -> Option<i64> {
-    let (position, trailer) = message.get(response.encoded_len()..)?.split_first_chunk()?;
-    (Trailer::of(message)?.to_bytes() == trailer).then_some(i64::from_le_bytes(*position))
+/// What a Taranis member sends to a backup node, between its response and the trailer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Appendix {
+    pub(crate) commit_position: i64,
+    /// A bit for each listed member, which is set if it votes. Only a backup that reports its revocations
+    /// gets them, because an older one expects the trailer in their place.
+    pub(crate) voters: Option<u32>,
+}
+
+impl Appendix {
+    pub(crate) fn of(response: &BackupResponse<'_>, message: &[u8]) -> Option<Self> {
+        let bytes = message.get(response.encoded_len()..)?;
+        let (position, voters) = bytes
+            .strip_suffix(&Trailer::of(message)?.to_bytes())?
+            .split_first_chunk()?;
+        Some(Self {
+            commit_position: i64::from_le_bytes(*position),
+            voters: voters.first_chunk().copied().map(u32::from_le_bytes),
+        })
+    }
+
+    pub(crate) fn append_to(self, response: &mut Vec<u8>) {
+        response.extend(self.commit_position.to_le_bytes());
+        response.extend(self.voters.into_iter().flat_map(u32::to_le_bytes));
+    }
 }
 
 /// A snapshot that another member offers to this node.

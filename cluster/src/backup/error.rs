@@ -39,7 +39,7 @@ pub enum BackupError {
     /// The recording log names a recording that the archive does not have.
     #[error(
         "{} names recording {recording_id}, which this node's archive does not have: check archive.dir and \
-         its mount. If that archive is lost, restore the archive directory, or move both directories aside to start a new backup",
+         its mount. If that archive is lost, restore the archive directory, or run `taranis cluster set-aside` to start a new backup",
         recording_log.display()
     )]
     LogLost {
@@ -51,7 +51,7 @@ pub enum BackupError {
     /// The end of the copy cannot be read, so no member could replay what follows it.
     #[error(
         "the backup adds nothing to its copy, because it cannot read its end. If that lasts, put \
-         back any missing files and restart this node, or move both directories aside to start a new \
+         back any missing files and restart this node, or run `taranis cluster set-aside` to start a new \
          backup: {why}"
     )]
     Unreadable {
@@ -89,8 +89,8 @@ pub enum BackupError {
     #[error(
         "member {member_id} is in leadershipTermId={term}, and this node has copied {copied}: the \
          member is behind. It may still be catching up. Only if the cluster was restarted from \
-         older data, move this node's \
-         cluster and archive directories aside. They may hold the only copy of the newer data"
+         older data, run \
+         `taranis cluster set-aside` on this node. Its directories may hold the only copy of the newer data"
     )]
     Behind {
         /// The id of the member.
@@ -119,8 +119,8 @@ pub enum BackupError {
     #[error(
         "the log of member {member_id} does not continue the copy: it has another history before \
          position {log_position}. The backup keeps its copy, which may be the only one of what the \
-         cluster has lost, and adds nothing. Restore the cluster from it, or move this node's \
-         cluster and archive directories aside to begin a new backup"
+         cluster has lost, and adds nothing. Restore the cluster from it, or run \
+         `taranis cluster set-aside` on this node to begin a new backup"
     )]
     OtherLog {
         /// The id of the source member.

@@ -35,7 +35,7 @@ mod counters;
 mod error;
 pub(crate) mod former;
 mod identity;
-mod known_members;
+pub(crate) mod known_members;
 mod live;
 mod output;
 mod response;

@@ -10,13 +10,16 @@ use taranis_transport::{
 };
 
 use super::{
-    error::BackupError, identity::BackupIdentity, known_members::KnownMembers, start::Contexts,
+    error::BackupError,
+    identity::BackupIdentity,
+    known_members::{Known, KnownMembers},
+    start::Contexts,
     watch::Report,
 };
 use crate::{
     archive_ops::{
         login::Credentials,
-        offer::{BackupInfo, commit_position},
+        offer::{Appendix, BackupInfo},
     },
     client::PROTOCOL_VERSION,
     consensus::{
@@ -25,7 +28,7 @@ use crate::{
             ingress::ChallengeResponse,
         },
         identity::Trailer,
-        known_nodes::BackupProgress,
+        known_nodes::{BackupProgress, revocations},
         members::Members,
         output::hash,
     },
@@ -42,6 +45,7 @@ pub(super) struct Answer {
     pub(super) info: BackupInfo,
     pub(super) report: Report,
     pub(super) committed: Option<i64>,
+    voters: Option<u32>,
     trailer: Option<Trailer>,
 }
 
@@ -186,9 +190,15 @@ impl Sources {
     }
 
     /// Takes a roster's members, and keeps the cursors at their endpoints.
-    fn learn(&mut self, members: &Members, cursor: &mut Cursor) {
-        let endpoints = members.iter().map(|it| it.consensus.clone());
-        if self.known.replace(endpoints.collect()) {
+    fn learn(&mut self, members: &Members, voters: u32, cursor: &mut Cursor) {
+        let known = members
+            .iter()
+            .zip(0..u32::BITS)
+            .map(|(member, at)| match voters >> at & 1 {
+                0 => Known::Other(member.consensus.clone()),
+                _ => Known::Voter(member.clone()),
+            });
+        if self.known.replace(known.collect()) {
             let (source, queried) = (self.endpoint(), self.endpoint_at(cursor.at));
             self.endpoints = self.known.merged_with(&self.configured);
             self.prefer(&source);
@@ -228,7 +238,7 @@ impl Sources {
         if answer.trailer.is_some_and(|it| it.sender.is_some())
             && let Ok(members) = answer.info.cluster_members.parse::<Members>()
         {
-            self.learn(&members, cursor);
+            self.learn(&members, answer.voters.unwrap_or(0), cursor);
         }
         Ok(Some(answer))
     }
@@ -261,6 +271,7 @@ impl Sources {
                 & i64::MAX,
             log_position: ctx.recorded,
             free_bytes: contexts.space.shortage(),
+            revocations: Some(revocations(aeron.counters())),
         };
         Ok(PendingQuery {
             endpoint,
@@ -290,7 +301,8 @@ impl PendingQuery {
                 if response.correlation_id == query_id {
                     // Without a commit position, only the last term's first entry is known.
                     let in_term = response.last_term_base_log_position.saturating_add(1);
-                    let committed = commit_position(&response, message.payload);
+                    let appendix = Appendix::of(&response, message.payload);
+                    let committed = appendix.map(|it| it.commit_position);
                     let report = Report {
                         endpoint: self.endpoint.clone(),
                         term: response.last_leadership_term_id,
@@ -300,6 +312,7 @@ impl PendingQuery {
                         info: BackupInfo::of(&response),
                         report,
                         committed,
+                        voters: appendix.and_then(|it| it.voters),
                         trailer: Trailer::of(message.payload),
                     });
                 }

@@ -21,8 +21,11 @@ pub mod echo;
 mod hexadecimal;
 mod private_driver;
 pub mod remote;
+#[cfg(feature = "cli")]
 pub mod restore;
 pub mod scrub;
+#[cfg(feature = "cli")]
+mod set_aside;
 
 #[cfg(feature = "cli")]
 pub use hexadecimal::from_hex;

@@ -38,6 +38,7 @@ mod egress;
 mod endpoints;
 mod error;
 mod event;
+pub mod id_record;
 pub(crate) mod local;
 mod machine;
 mod non_blocking;

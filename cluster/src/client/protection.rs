@@ -1,4 +1,4 @@
-//! The encryption that a client demands of its ingress publications.
+//! The encryption that a client demands of its ingress and its egress.
 
 use taranis_transport::{
     client::Aeron,
@@ -9,7 +9,7 @@ use taranis_transport::{
 
 use super::error::ClusterError;
 
-/// Returns the channel on which a client sends to a member.
+/// Returns the channel on which a client sends to a member, or receives from one.
 pub(super) fn protect(
     aeron: &Aeron,
     mut channel: String,

@@ -90,11 +90,21 @@ fn find_record(settings: &NodeSettings, disk: &dyn Disk) -> Option<PathBuf> {
     Some(record_place(settings)?.find(disk)?.0)
 }
 
+/// Returns the files outside a member's directories that keep it from founding a cluster.
+#[cfg(feature = "cli")]
+pub(crate) fn evidence_files(settings: &NodeSettings) -> Vec<PathBuf> {
+    let pointer = data_pointer(settings).and_then(|it| Some(it.find()?.to_owned()));
+    find_record(settings, &OsDisk)
+        .into_iter()
+        .chain(pointer)
+        .collect()
+}
+
 /// Returns why a member must found no cluster, if its data may be in another directory.
 pub(crate) fn hidden_data(settings: &NodeSettings) -> Option<String> {
     Some(format!(
-        "its data is in another directory, or on a volume that is not mounted. Check cluster.dir, or \
-         delete {} to found a new, empty cluster",
+        "its data is in another directory, or on a volume that is not mounted. Check cluster.dir against \
+         {}. To found a new, empty cluster, run `taranis cluster set-aside --forget-cluster`",
         data_pointer(settings)?.find()?.display()
     ))
 }
@@ -122,8 +132,8 @@ pub fn why_init_is_not_needed(settings: &NodeSettings) -> Option<String> {
         return Some(cause);
     }
     Some(format!(
-        "it has been a member of one. To found a new, empty cluster, delete {} and repeat this \
-         command",
+        "it has been a member of one, as {} shows. To found a new, empty cluster, run `taranis cluster \
+         set-aside --forget-cluster`, and repeat this command",
         find_record(settings, &OsDisk)?.display()
     ))
 }
@@ -145,8 +155,8 @@ pub(crate) fn allow_successor(
     let proposal = place.content(Claim::Proposed(identity));
     if members.len() == 1 || record != place.path || write_file(&record, proposal).is_err() {
         return format!(
-            "member {id} has been a member of a cluster, and waits for that one. To found a \
-             new, empty cluster instead, delete {} before you start it",
+            "member {id} has been a member of a cluster, as {} shows, and waits for that one. To found a \
+             new, empty cluster instead, run `taranis cluster set-aside --forget-cluster` before you start it",
             record.display()
         );
     }

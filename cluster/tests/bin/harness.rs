@@ -37,6 +37,7 @@ pub(crate) fn taranis(arguments: &[&str]) -> Command {
             ("AERON_TERM_BUFFER_LENGTH", "1m"),
             ("AERON_IPC_TERM_BUFFER_LENGTH", "1m"),
             ("AERON_COUNTERS_BUFFER_LENGTH", "1m"),
+            ("TARANIS_CLUSTER_SERVICE", "auction"),
         ])
         .args(arguments)
         .stdin(Stdio::null());

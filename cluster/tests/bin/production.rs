@@ -144,15 +144,17 @@ fn each_directory_has_only_its_own_secrets_whatever_the_umask() {
         let dir_mode = site.disk.path().join(dir).metadata().unwrap().permissions();
         assert_eq!(dir_mode.mode() & 0o777, 0o700);
         assert_eq!(text.contains(password), path.ends_with("admin/credentials"));
-        if path.extension().is_some_and(|it| it == "key") {
+        let is_authority = path.ends_with("admin/authority.key");
+        assert_eq!(text.contains("taranis-authority-key"), is_authority);
+        if path.extension().is_some_and(|it| it == "key") && !is_authority {
             assert_eq!(path.file_stem(), dir.file_name());
             let line = site.run(&format!("taranis keys show {}", path.display()));
             let is_client = dir.ends_with("client") || dir.ends_with("admin");
             assert_eq!(line.contains("members"), !is_client, "{line}");
-            assert!(content("trusted").contains(&line) && keys.insert(text));
+            assert!(text.contains("\ntaranis-signature ") && keys.insert(text));
         }
     }
-    assert_eq!((keys.len(), content("trusted").lines().count()), (6, 6));
+    assert_eq!((keys.len(), content("trusted").lines().count()), (6, 1));
 }
 
 #[test]
@@ -195,6 +197,10 @@ fn a_refused_or_repeated_command_changes_nothing() {
         ("taranis node --config again/backup", "cluster.members"),
         ("taranis node --config again", "again/node.toml"),
         ("taranis backup --config again/node-0", "node-0/backup.toml"),
+        (
+            "taranis node --config again/node-0",
+            "no service of its own",
+        ),
         ("again/client/run", "usage: "),
     ] {
         let (status, output) = site.execute(line);
@@ -282,7 +288,7 @@ fn the_data_path_core_and_the_low_latency_profile_are_written_for_members_in_bot
 #[test]
 fn moved_directories_serve_and_a_dropped_sync_level_is_reported() {
     let (site, hosts) = (Site::new("production-serves"), hosts(0).join(","));
-    let printed = site.run(&format!("{INIT} --hosts {hosts} --into first"));
+    let printed = site.run(&format!("{INIT} --example --hosts {hosts} --into first"));
     site.run("mv first \"it's moved\"");
     let printed = printed.replace("first/", "\"it's moved\"/");
     let [members @ .., _, status, request] = &commands(&printed)[..] else {
@@ -320,7 +326,7 @@ fn moved_directories_serve_and_a_dropped_sync_level_is_reported() {
 fn a_cluster_survives_the_loss_of_its_founders_disk_and_is_restored_from_its_backup() {
     let (site, hosts) = (Site::new("production-restore"), hosts(1));
     site.run(&format!(
-        "{INIT} --hosts {} --data-dir \"$PWD/data\"",
+        "{INIT} --example --hosts {} --data-dir \"$PWD/data\"",
         hosts.join(",")
     ));
     let start =
@@ -345,15 +351,12 @@ fn a_cluster_survives_the_loss_of_its_founders_disk_and_is_restored_from_its_bac
     stop([backup]);
     drop([founder, second, third]);
 
-    site.run("rm -r data/node-?; cp -r data/backup data/node-0");
-    let forced = site.run("taranis cluster force --config node-0 --accept-loss");
-    assert!(forced.contains("position  none stored\n"), "{forced}");
+    site.run("rm -r data/node-[01]");
+    let restored =
+        site.run("taranis cluster restore --config node-1 --from data/backup --accept-loss");
+    assert!(restored.contains("which these join: 0 ("), "{restored}");
+    site.run("taranis cluster set-aside --config node-2");
     let members = [0, 1, 2].map(start);
-    let add = format!(
-        "admin/run taranis cluster add --voter 1,{} 2,{}",
-        hosts[1], hosts[2]
-    );
-    site.await_output(&add, "");
     bid(3);
     stop(members);
     let _members = [0, 1, 2].map(start);
@@ -361,15 +364,17 @@ fn a_cluster_survives_the_loss_of_its_founders_disk_and_is_restored_from_its_bac
 }
 
 #[test]
-fn a_member_that_has_lost_its_disk_founds_no_second_cluster_until_its_record_is_deleted() {
+fn a_member_that_has_lost_its_disk_founds_no_second_cluster_until_it_forgets_the_first() {
     let (site, host) = (Site::new("production-record"), address(31));
-    site.run(&format!("{INIT} --hosts {host} --data-dir \"$PWD/data\""));
+    site.run(&format!(
+        "{INIT} --example --hosts {host} --data-dir \"$PWD/data\""
+    ));
     let start = |name: &str| site.start(name, "taranis node --config node-0");
     let first = start("first");
     site.await_output("cat node-0/*.identity", "state=confirmed");
     drop(first);
     let record = site.run("ls \"$PWD\"/node-0/*.identity");
-    let advice = format!("delete {}", record.trim());
+    let advice = format!("as {} shows", record.trim());
     for command in ["init --if-needed", "init"] {
         let output = site.run(&format!(
             "rm -rf data; taranis cluster {command} --config node-0"
@@ -379,7 +384,7 @@ fn a_member_that_has_lost_its_disk_founds_no_second_cluster_until_its_record_is_
     let second = start("second");
     site.await_output("cat second.log", &advice);
     drop(second);
-    site.run("rm node-0/*.identity");
+    site.run("taranis cluster set-aside --forget-cluster --config node-0");
     let _third = start("third");
     site.await_output("client/run taranis auction bid", "bid 1: ");
 }
@@ -388,7 +393,7 @@ fn a_member_that_has_lost_its_disk_founds_no_second_cluster_until_its_record_is_
 fn an_init_keeps_the_record_of_a_former_member_and_names_the_new_cluster_in_it() {
     let site = Site::new("production-init");
     site.run(&format!(
-        "{INIT} --hosts {} --data-dir \"$PWD/data\"",
+        "{INIT} --example --hosts {} --data-dir \"$PWD/data\"",
         hosts(5).join(",")
     ));
     let start =
@@ -411,7 +416,9 @@ fn an_init_keeps_the_record_of_a_former_member_and_names_the_new_cluster_in_it()
 #[test]
 fn a_member_that_cannot_write_its_record_says_so_and_serves() {
     let (site, host) = (Site::new("production-no-record"), address(41));
-    site.run(&format!("{INIT} --hosts {host} --data-dir \"$PWD/data\""));
+    site.run(&format!(
+        "{INIT} --example --hosts {host} --data-dir \"$PWD/data\""
+    ));
     let line = "taranis node --config node-0 --set membership.identity_dir=node-0/trusted/below";
     let _node = site.start("0", line);
     site.await_output(
@@ -425,12 +432,17 @@ fn a_member_that_cannot_write_its_record_says_so_and_serves() {
 fn a_new_member_gets_a_directory_like_the_others_with_its_own_key() {
     let (site, [first, second, _]) = (Site::new("production-add"), hosts(2));
     site.run(&format!(
-        "{INIT} --hosts {first} --data-dir \"$PWD/data\" --into prod"
+        "{INIT} --example --hosts {first} --data-dir \"$PWD/data\" --into prod"
     ));
     let _first = site.start("0", "taranis node --config prod/node-0");
-    let add =
-        format!("prod/admin/run taranis cluster add 1,{second} --like prod/node-0 --into prod");
-    site.await_output(&add, "prod/node-1/node-1.key");
+    let others = || ["node-0", "backup", "client"].map(|it| site.files(&format!("prod/{it}")));
+    site.await_output("cat prod/node-0/*.identity", "state=confirmed");
+    let (add, before) = (
+        format!("prod/admin/run taranis cluster add 1,{second}"),
+        others(),
+    );
+    site.await_output(&add, "");
+    assert_eq!(others(), before);
     let files = site.files("prod/node-1");
     site.run(&add);
     assert_eq!(site.files("prod/node-1"), files);
@@ -438,7 +450,7 @@ fn a_new_member_gets_a_directory_like_the_others_with_its_own_key() {
         site.run("ls prod/node-1"),
         "admins\nnode-1.key\nnode.toml\nservice.env\ntrusted\n"
     );
-    site.run("for dir in node-0 admin; do cp prod/node-1/trusted prod/$dir; done; mv prod/node-1 elsewhere");
+    site.run("cp -a prod/node-1 elsewhere");
     let _second = site.start("1", "taranis node --config elsewhere");
     // The script has only the first member's endpoint, so the learner answers last.
     let learner = "prod/admin/run taranis cluster status --wait | grep LEARNER";
@@ -450,13 +462,26 @@ fn a_new_member_gets_a_directory_like_the_others_with_its_own_key() {
         "{output}"
     );
     assert!(site.disk.join("data/node-1/cluster").exists());
+    assert!(
+        site.run("cat prod/client/run")
+            .contains(&format!(",1={second}:9002'"))
+    );
+
+    // Only the first member runs in its directory of the deployment.
+    site.run("prod/admin/run taranis keys revoke client");
+    let status = "prod/admin/run taranis cluster status";
+    until("only member 1 lacks the revocation", || {
+        let output = site.execute(status).1;
+        (output.contains("member 1 has 0 of 1 revocations") && !output.contains("member 0 has"))
+            .then_some(())
+    });
 }
 
 #[test]
 fn an_insecure_cluster_has_no_keys_and_its_scripts_and_new_members_work_without_them() {
     let (site, [first, second, _]) = (Site::new("production-insecure"), hosts(7));
     site.run(&format!(
-        "{INIT} --insecure --hosts {first} --data-dir \"$PWD/data\" --into prod"
+        "{INIT} --example --insecure --hosts {first} --data-dir \"$PWD/data\" --into prod"
     ));
     let _first = site.start("0", "taranis node --config prod/node-0");
     site.await_output("prod/client/run taranis auction bid", "bid 1: ");
@@ -473,7 +498,7 @@ fn an_insecure_cluster_has_no_keys_and_its_scripts_and_new_members_work_without_
 /// Starts two clusters of one member, `live` and `staging`, that have the same admin. Returns their endpoints too.
 fn live_and_staging(site: &Site, test: u32) -> ([Killed; 2], [String; 2]) {
     let [live, staging, _] = hosts(test);
-    let init = format!("{INIT} --insecure --data-dir \"$PWD\"/data");
+    let init = format!("{INIT} --example --insecure --data-dir \"$PWD\"/data");
     site.run(&format!("{init}/live --hosts {live} --into live"));
     site.run(&format!(
         "{init}/staging --hosts {staging} --admins live/node-0/admins --into staging"

@@ -454,12 +454,13 @@ fn config_text(
          [archive]\ndir = \"{disk}/archive{id}\"\n\
          {}{}\
          [cluster]\ndir = \"{disk}/cluster{id}\"\nmember_id = {id}\nmembers = \"{members}\"\n\
-         {}{}{}election_timeout = \"500ms\"\n{}{admin}",
+         {}{}{}{}election_timeout = \"500ms\"\n{}{admin}",
         or("process", "threading_mode", "AUTO"),
         of("process"),
         of("driver"),
         or("archive", "segment_file_length", "4m"),
         of("archive"),
+        or("cluster", "service", "auction"),
         or("cluster", "log_channel", "aeron:udp?term-length=1m"),
         or("cluster", "leader_heartbeat_timeout", "1s"),
         or("cluster", "startup_canvass_timeout", "2s"),

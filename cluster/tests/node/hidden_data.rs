@@ -58,6 +58,7 @@ impl Member {
         ] {
             command.arg(format!("--set={key}=1m"));
         }
+        command.arg("--set=cluster.service=auction");
         command.arg("--set=cluster.log_channel=aeron:udp?term-length=1m");
         self.nodes.spawn(0, command);
     }

@@ -13,6 +13,7 @@ use crate::{
         local::{Control, Member, Members, Streams, View},
         messages::{Peer, Report},
     },
+    consensus::known_nodes::revocations,
     consensus::{
         codecs::service::{ClusterMembersExtendedResponse, MemberEntry},
         output::{AWAITED_BYTES, MISSING_BYTES},
@@ -181,6 +182,7 @@ impl Local {
                 .and_then(View::archive)
                 .is_some_and(|it| it.refuses_recordings()),
             has_all_counters: view.is_some_and(View::has_all_counters),
+            revocations: revocations(self.aeron.counters()),
             free_bytes: self.space.shortage(),
             members: peers.as_slice().into(),
             version: env!("CARGO_PKG_VERSION"),

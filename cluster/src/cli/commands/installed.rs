@@ -25,6 +25,8 @@ use taranis_transport::{
 pub(crate) const SETTINGS_DIR: &str = "/etc/taranis";
 /// The units' working directory.
 const STATE_DIR: &str = "/var/lib/taranis";
+/// The directory in which the member's unit keeps the identity record.
+const IDENTITY_DIR: &str = "/var/lib/taranis-identity";
 
 /// What one of the package's units runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -168,6 +170,7 @@ pub(crate) fn flags_or(given: &SettingsFlags) -> SettingsFlags {
                 ("driver.dir", node.aeron_dir()),
                 ("archive.dir", &settings.archive.storage.dir),
                 ("cluster.dir", &settings.cluster.context.dir),
+                ("membership.identity_dir", Path::new(IDENTITY_DIR)),
             ] {
                 flags.set(key, &dir.to_string_lossy());
             }

@@ -1,52 +1,106 @@
-//! The `taranis keys` commands, which create and show the keys of drivers, and list a driver's
+//! The `taranis keys` commands, which create, replace and revoke the keys of drivers, and list a driver's
 //! encrypted links.
 
-use std::{io, path::PathBuf, process::ExitCode};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use clap::{Args, Subcommand};
 use taranis_runtime::io::{OsSecrets, SecretSource as _};
 use taranis_transport::{
     counters::type_id,
-    driver::encryption::{KeyError, PrivateKey},
+    driver::encryption::{Authority, KeyError, PrivateKey, Trust},
     tools::sample::{Reading, Sample},
 };
+
+use zeroize::Zeroizing;
 
 use crate::{
     admin::output::{Cell, Table},
     cli::{
         client::refused,
         commands::{
-            CLI, json,
-            member_files::NewFile,
+            CLI,
+            deployment::{DeploymentFlag, Revocation},
+            json,
+            member_files::{NewFile, quoted},
             stat::{DriverDirFlag, confirmed_sample, status_of},
         },
     },
     node::NodeError,
 };
 
-/// Create and show the keys with which drivers encrypt their traffic, and list encrypted links.
+/// Create, replace and revoke the keys with which drivers encrypt their traffic, and list encrypted links.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Keys {
     New(New),
+    Rotate(Rotate),
+    Revoke(Revoke),
+    Adopt(Adopt),
     Show(Show),
     Links(Links),
 }
 
-/// Create a driver's private key, and print its line for trust files.
+/// Create a key. In a deployment, its authority signs the key, so that no other machine's files change.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Example: taranis keys new --out driver.key --name member-0 --groups members"
+    after_help = "Examples:\n  prod/admin/run taranis keys new --name gateway\n  \
+    taranis keys new --out driver.key --name member-0 --groups members"
 )]
 pub(crate) struct New {
-    /// The key file to create. It must not exist.
-    #[arg(long, value_name = "FILE")]
-    out: PathBuf,
     /// The driver's name: up to 40 letters, digits, dots, underscores and hyphens.
     #[arg(long)]
     name: String,
-    /// The groups that the driver belongs to, separated by commas.
+    /// The groups that the driver belongs to, separated by commas. Default: those of --like, or none with --out.
     #[arg(long, value_name = "GROUPS")]
     groups: Option<String>,
+    /// Write only this key file, which must not exist, and print its line for trust files. Default: write a
+    /// directory with the driver's name into the deployment.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// The directory of a client or a backup, whose other files the new one gets. Default: `client`.
+    #[arg(long, value_name = "DIR", conflicts_with = "out")]
+    like: Option<PathBuf>,
+    #[command(flatten)]
+    deployment: DeploymentFlag,
+}
+
+/// Replace keys of a deployment with new ones. The former keys work until you revoke them.
+#[derive(Debug, Args)]
+#[command(after_help = "Example: prod/admin/run taranis keys rotate node-1")]
+pub(crate) struct Rotate {
+    /// The names of the keys. Default: all that are not revoked.
+    #[arg(value_name = "NAME")]
+    names: Vec<String>,
+    #[command(flatten)]
+    deployment: DeploymentFlag,
+}
+
+/// Revoke keys in all trust files of a deployment, which you then copy to their machines.
+#[derive(Debug, Args)]
+#[command(after_help = "Example: prod/admin/run taranis keys revoke --replaced")]
+pub(crate) struct Revoke {
+    /// The names whose keys are all revoked.
+    #[arg(value_name = "NAME", required_unless_present = "replaced")]
+    names: Vec<String>,
+    /// Revoke the keys that `rotate` has replaced.
+    #[arg(long, conflicts_with = "names")]
+    replaced: bool,
+    #[command(flatten)]
+    deployment: DeploymentFlag,
+}
+
+/// Create an authority for a deployment that has none, and name it in all trust files. Their keys keep working.
+#[derive(Debug, Args)]
+#[command(after_help = "Example: taranis keys adopt --deployment prod")]
+pub(crate) struct Adopt {
+    /// Create a successor of the present authority. `revoke --replaced` revokes that once all keys are rotated.
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    deployment: DeploymentFlag,
 }
 
 /// Print a key's line for trust files. It contains only the public key.
@@ -68,59 +122,156 @@ pub(crate) struct Links {
     json: bool,
 }
 
+/// How changed files reach their machines.
+const DISTRIBUTE: &str = "Copy each directory to its machine again. For a member or a backup, run `sudo taranis \
+    cluster install DIR --replace` there.";
+
 impl Keys {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let key = match self {
+        CLI.print(&match self {
             Self::New(new) => new.create()?,
-            Self::Show(Show { file }) => {
-                let read = OsSecrets::new().read_private(&file).map_err(KeyError::from);
-                let key = read.and_then(|bytes| PrivateKey::parse(&bytes));
-                key.map_err(|error| refused(format!("{}: {error}", file.display())))?
-            }
+            Self::Rotate(rotate) => rotate.run()?,
+            Self::Revoke(revoke) => revoke.run()?,
+            Self::Adopt(adopt) => adopt.run()?,
+            Self::Show(Show { file }) => read_with(&file, PrivateKey::parse)?.trust_line() + "\n",
             Self::Links(links) => return links.show(),
-        };
-        CLI.print(&format!("{}\n", key.trust_line()))?;
+        })?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
 impl New {
-    fn create(&self) -> Result<PrivateKey, NodeError> {
-        let groups = self.groups.as_deref().unwrap_or_default();
-        let key = generate(&self.name, groups)?;
-        let what = self.out.display().to_string();
-        let created = OsSecrets::new().create_private(&self.out, key.file_text().as_bytes());
-        created.map_err(|cause| match cause.kind() {
-            io::ErrorKind::AlreadyExists => refused(format!(
+    fn create(&self) -> Result<String, NodeError> {
+        let (name, groups) = (&self.name, self.groups.as_deref());
+        let (out, deployment) = match (&self.out, self.deployment.find()?) {
+            (Some(out), deployment) => (out, deployment),
+            (None, Some(deployment)) => {
+                let path = deployment.add(name, groups, self.like.as_deref())?;
+                return Ok(format!(
+                    "Wrote {}. No other machine needs a change.\n",
+                    quoted(&path)
+                ));
+            }
+            (None, None) => {
+                return Err(refused(
+                    "--out is required, unless admin/run or --deployment names a deployment"
+                        .to_owned(),
+                ));
+            }
+        };
+        let what = out.display().to_string();
+        let exists = || {
+            refused(format!(
                 "--out {what} exists, and a key is never overwritten; expected a new file"
-            )),
-            _ => NodeError::System { what, cause },
+            ))
+        };
+        if out.symlink_metadata().is_ok() {
+            return Err(exists());
+        }
+        let key = match deployment.filter(|it| it.has_authority()) {
+            Some(deployment) => deployment.issue(name, groups.unwrap_or_default())?,
+            None => generate(name, groups.unwrap_or_default())?,
+        };
+        let created = OsSecrets::new().create_private(out, key.file_text().as_bytes());
+        created.map_err(|cause| match cause.kind() {
+            io::ErrorKind::AlreadyExists => exists(),
+            _ => NodeError::system(&*what, cause),
         })?;
-        Ok(key)
+        Ok(key.trust_line() + "\n")
+    }
+}
+
+impl Rotate {
+    fn run(&self) -> Result<String, NodeError> {
+        let files = self.deployment.open()?.rotate(&self.names)?;
+        let lines = files.iter().map(|it| format!("replaced {}\n", quoted(it)));
+        Ok(format!(
+            "{}{DISTRIBUTE}\nThe former keys work until you then run `taranis keys revoke --replaced`.\n",
+            String::from_iter(lines)
+        ))
+    }
+}
+
+impl Revoke {
+    fn run(&self) -> Result<String, NodeError> {
+        let which = match self.replaced {
+            true => Revocation::Replaced,
+            false => Revocation::Named(&self.names),
+        };
+        let keys = self.deployment.open()?.revoke(which)?;
+        if keys.is_empty() {
+            return Ok("No such key is left to revoke.\n".to_owned());
+        }
+        let lines = keys.iter().map(|it| format!("revoked {it}\n"));
+        Ok(format!(
+            "{}A machine admits these keys until it has its new trust file, and so does a client.\n{DISTRIBUTE}\n",
+            String::from_iter(lines)
+        ))
+    }
+}
+
+impl Adopt {
+    fn run(&self) -> Result<String, NodeError> {
+        let deployment = self.deployment.open()?;
+        if !deployment.adopt(self.replace)? {
+            return Ok("All trust files name the authority already.\n".to_owned());
+        }
+        Ok(format!(
+            "The authority is {}. Keep it secret, and on this machine.\nEvery member, backup and client needs \
+             release 0.3.0 or later, and then its new trust file, before any gets a signed key.\n{DISTRIBUTE}\n",
+            quoted(&deployment.authority_path())
+        ))
+    }
+}
+
+/// Reads and parses a private file.
+pub(crate) fn read_with<T>(
+    file: &Path,
+    parse: fn(&[u8]) -> Result<T, KeyError>,
+) -> Result<T, NodeError> {
+    let read = OsSecrets::new().read_private(file).map(Zeroizing::new);
+    in_file(file, read.map_err(KeyError::from).and_then(|it| parse(&it)))
+}
+
+pub(crate) fn read_trust(file: &Path) -> Result<Trust, NodeError> {
+    let read = OsSecrets::new().read(file).map_err(KeyError::from);
+    in_file(file, read.and_then(|it| Trust::parse(&it)))
+}
+
+fn in_file<T>(file: &Path, result: Result<T, KeyError>) -> Result<T, NodeError> {
+    result.map_err(|error| refused(format!("{}: {error}", file.display())))
+}
+
+/// Converts the error of creating or signing a key.
+pub(crate) fn key_error(error: KeyError) -> NodeError {
+    match error {
+        KeyError::Io(cause) => NodeError::system("getrandom", cause),
+        other => refused(other.to_string()),
     }
 }
 
 /// Returns a new random key.
 pub(crate) fn generate(name: &str, groups: &str) -> Result<PrivateKey, NodeError> {
-    PrivateKey::generate(name, groups, &OsSecrets::new()).map_err(|error| match error {
-        KeyError::Io(cause) => NodeError::system("getrandom", cause),
-        other => refused(other.to_string()),
-    })
+    PrivateKey::generate(name, groups, &OsSecrets::new()).map_err(key_error)
 }
 
-/// Returns the file of a new random key, and adds the key's line to the text of a trust file.
-pub(crate) fn new_file(
+pub(crate) fn new_authority() -> Result<Authority, NodeError> {
+    Authority::generate(Vec::new(), &OsSecrets::new()).map_err(key_error)
+}
+
+/// Returns the file of a new key that `authority` has signed.
+pub(crate) fn signed_file(
     name: &str,
     groups: &str,
-    trusted: &mut String,
+    authority: &mut Authority,
 ) -> Result<NewFile, NodeError> {
-    let key = generate(name, groups)?;
-    *trusted += &(key.trust_line() + "\n");
-    Ok(NewFile {
-        name: format!("{name}.key"),
-        text: key.file_text(),
-        is_private: true,
-    })
+    let mut key = generate(name, groups)?;
+    authority.sign(&mut key).map_err(key_error)?;
+    Ok(file_of(&key))
+}
+
+pub(crate) fn file_of(key: &PrivateKey) -> NewFile {
+    NewFile::private(format!("{}.key", key.named().name()), key.file_text().0)
 }
 
 impl Links {

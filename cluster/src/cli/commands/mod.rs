@@ -12,6 +12,7 @@ mod bid;
 mod cluster;
 mod debug_bundle;
 mod demo;
+mod deployment;
 mod dev;
 mod doctor;
 mod driver;

@@ -21,12 +21,12 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
-    after_help = "Example of a single-member cluster:\n  taranis node --set cluster.members=0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010"
+    after_help = "Example of a single-member cluster:\n  taranis node --set cluster.service=auction --set cluster.members=0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010"
 )]
 pub(crate) struct Node {
     #[command(flatten)]
     flags: NodeFlags,
-    /// Run a service that returns each message, instead of the auction. `taranis-bench load`
+    /// Run a service that returns each message. `taranis-bench load`
     /// measures a cluster of such nodes.
     #[arg(long)]
     echo: bool,
@@ -46,15 +46,19 @@ impl Node {
                 "--echo runs a service in this process, but cluster.service is `none`; remove one of them".to_owned(),
             )),
             (false, ServiceChoice::Auction) => check_example_service(settings),
+            (false, ServiceChoice::Own) => Err(refused(
+                "`taranis node` has no service of its own. Start your service's program instead, or set \
+                 cluster.service to `none` for a service in another process, or to `auction` for the example".to_owned(),
+            )),
             _ => Ok(()),
         }
     }
 
     fn service(&self, settings: &NodeSettings) -> Option<Box<dyn ClusteredService>> {
         match settings.cluster.components.service {
-            ServiceChoice::Auction if self.echo => Some(Box::new(Echo)),
-            ServiceChoice::Auction => Some(Box::new(Auction::new())),
             ServiceChoice::None => None,
+            _ if self.echo => Some(Box::new(Echo)),
+            _ => Some(Box::new(Auction::new())),
         }
     }
 }

@@ -24,6 +24,7 @@ use super::{
     endpoints::Endpoints,
     error::{AWAITING_MEMBER, AWAITING_SESSION, ClusterError},
     local,
+    protection::protect,
     session::{ClusterSession, SessionInfo},
 };
 use crate::consensus::{
@@ -242,8 +243,11 @@ impl Connect {
         if self.is_local() {
             local::make_manual(&mut uri)?;
         }
-        let stream_id = self.context.egress_stream_id;
-        Ok(aeron.async_add_subscription(&uri.to_string(), stream_id, ImageHandlers::default())?)
+        let (channel, stream_id) = (
+            protect(aeron, uri.to_string(), false)?,
+            self.context.egress_stream_id,
+        );
+        Ok(aeron.async_add_subscription(&channel, stream_id, ImageHandlers::default())?)
     }
 
     fn is_local(&self) -> bool {

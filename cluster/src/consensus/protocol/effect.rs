@@ -123,7 +123,7 @@ pub enum Fatal {
     },
     /// An operator began a new log from a snapshot (seeding) on this node, but not on the leader.
     #[error(
-        "this node's log was seeded from a snapshot, and that of member {leader}, which leads, was not: seed all members, or move this one's directories aside"
+        "this node's log was seeded from a snapshot, and that of member {leader}, which leads, was not: seed all members, or run `taranis cluster set-aside` on this one"
     )]
     LeaderNotSeeded {
         /// The leader's member id.

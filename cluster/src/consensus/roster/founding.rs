@@ -25,6 +25,8 @@ pub(crate) enum Past {
     Unknown,
     /// The data directories name a cluster.
     Kept,
+    /// They name one that an operator has made of another's data.
+    Forced,
     /// Only a file outside the data directories names a cluster.
     Lost {
         record: PathBuf,
@@ -64,13 +66,16 @@ impl Founding {
         if let Standing::Known(roster) = &mut stored.standing
             && roster.stamp == RosterVersion::FOUNDING
         {
-            // The roster of `taranis cluster force` lacks the other members.
-            roster.awaited = Awaited::at_founding(match roster.entries.len() {
-                1 => options.configured.ids(),
-                _ => roster.entries.iter().map(Entry::id).collect(),
-            });
+            // The roster of `taranis cluster force` lacks the other members, and may name whom it awaits.
+            if options.past != Past::Forced || roster.awaited.is_empty() {
+                roster.awaited = Awaited::at_founding(match roster.entries.len() {
+                    1 => options.configured.ids(),
+                    _ => roster.entries.iter().map(Entry::id).collect(),
+                });
+            }
             match &options.past {
                 // After `force`, the old cluster may still be heard.
+                Past::Forced => return (stored, None),
                 Past::Kept if roster.entries.len() == 1 => return (stored, None),
                 Past::Kept | Past::Unknown => proposal = Some(roster.clone()),
                 Past::Lost { successor, .. } if *successor == Some(roster.identity) => {
@@ -164,11 +169,10 @@ impl Founding {
     fn describe(&self, options: &Options) -> Option<String> {
         if let (Some(record), None) = (&self.record, self.existing) {
             return Some(format!(
-                "this node has been a member of a cluster, so it founds no other, and waits for \
+                "this node has been a member of a cluster, as {} shows, so it founds no other, and waits for \
                  that one. Check that its disk is mounted, that the other members run, and that \
-                 all trust each other's keys. After a restore, run `taranis cluster force` with this \
-                 node's settings. To found a new, empty cluster instead, delete {} and restart this \
-                 node",
+                 all trust each other's keys. To use a backup, run `taranis cluster restore`. To found \
+                 a new, empty cluster instead, stop this node, and run `taranis cluster set-aside --forget-cluster`",
                 record.display()
             ));
         }

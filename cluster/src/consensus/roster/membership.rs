@@ -310,8 +310,8 @@ impl Membership {
             let why = self.first_roster(leader.term, view).err()?;
             return Some(format!(
                 "member {id} has lost its files, and cannot join before the cluster has a roster: \
-                 {why}. It joins once that is resolved. To bring it back sooner, move its directories aside, and start it once on empty \
-                 ones and without `membership.mode`"
+                 {why}. It joins once that is resolved. To bring it back sooner, run `taranis cluster set-aside` there, and start it once \
+                 without `membership.mode`"
             ));
         }
         let (theirs, best) = committed.zip(view.best_log)?;
@@ -324,7 +324,7 @@ impl Membership {
              at {best}, and member {id} has committed data up to {theirs}. First start any voter \
              that is down, and check that each has its own directories. Otherwise, to keep that data, stop \
              the voters first, and then run `taranis cluster force` on member {id}. To drop it, \
-             move the directories of member {id} aside and start it again"
+             run `taranis cluster set-aside` on member {id} and start it again"
         ))
     }
 

@@ -134,7 +134,7 @@ fn voters_that_lack_committed_data_name_its_holder_and_both_choices_09_19_4_k13(
         "ends at 960",
         "up to 1024",
         "force` on member 3",
-        "directories of member 3 aside",
+        "set-aside` on member 3",
     ] {
         assert!(text.contains(expected), "{text}");
     }

@@ -216,6 +216,12 @@ impl Roster {
         }
     }
 
+    /// Makes a founded roster admit no client until a majority of these members votes.
+    pub(crate) fn awaiting(self, ids: Vec<i32>) -> Self {
+        let awaited = Awaited::at_founding(ids);
+        Self { awaited, ..self }
+    }
+
     pub(crate) fn entry(&self, id: i32) -> Option<&Entry> {
         self.entries.iter().find(|entry| entry.id() == id)
     }

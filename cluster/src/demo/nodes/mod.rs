@@ -71,7 +71,9 @@ impl Nodes {
         let mut command = Command::new(&self.program);
         let failed = DemoError::system(self.program.display().to_string());
         let node = self.node(member);
-        command.args(["node", "--config"]).arg(&node.config);
+        command
+            .args(["node", "--set", "cluster.service=auction", "--config"])
+            .arg(&node.config);
         node.process.start_isolated(&mut command).map_err(failed)
     }
 

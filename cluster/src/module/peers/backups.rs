@@ -11,6 +11,7 @@ use taranis_transport::{
 };
 
 use crate::{
+    archive_ops::offer::Appendix,
     consensus::{
         codecs::{
             ConsensusMessage,
@@ -85,9 +86,13 @@ impl Component for BackupQueries {
         let (trailer, time) = (needs.peers.identity.trailer(), needs.log.time(*needs.now));
         let work = needs
             .sessions
-            .answer_backups(time, |correlation_id, up_to| {
+            .answer_backups(time, |correlation_id, up_to, wants_voters| {
                 let mut answer = here.answer(correlation_id, up_to);
-                answer.extend(needs.election.common().commit().to_le_bytes());
+                let appendix = Appendix {
+                    commit_position: needs.election.common().commit(),
+                    voters: wants_voters.then(|| voter_bits(needs.members)),
+                };
+                appendix.append_to(&mut answer);
                 answer.extend(trailer.to_bytes());
                 answer
             });
@@ -152,6 +157,12 @@ impl<'a> BackupQueriesNeeds<'a> {
             leader: self.election.leader(),
         }
     }
+}
+
+fn voter_bits(members: &MemberList) -> u32 {
+    let all = members.all().iter().zip(0..u32::BITS);
+    all.map(|(it, at)| u32::from(members.is_voter(it.id)) << at)
+        .sum()
 }
 
 fn member_at(members: &MemberList, request: &NodeRequest) -> Option<i32> {

@@ -135,11 +135,11 @@ impl Sessions {
     }
 
     /// Advances each backup and standby request, and returns the work count. `answer` encodes the
-    /// backup response for a correlation id and a maximum snapshot position.
+    /// backup response for a correlation id and a maximum snapshot position, with or without the voters.
     pub(in crate::module) fn answer_backups(
         &mut self,
         time: Time,
-        answer: impl Fn(i64, i64) -> Vec<u8>,
+        answer: impl Fn(i64, i64, bool) -> Vec<u8>,
     ) -> usize {
         self.nodes
             .poll(&mut self.authentication, &mut self.messenger, time, answer)

@@ -280,7 +280,7 @@ impl Refusal {
             Self::UnknownCluster => format!(
                 "{directory}: the log belongs to no known cluster. Check cluster.dir and archive.dir, or \
                  set membership.identity to the identity of the cluster that wrote it. If the log is not \
-                 needed, move the directories aside"
+                 needed, run `taranis cluster set-aside`"
             ),
             Self::OtherMembers { listed, stored } => format!(
                 "cluster.members has the ids {listed}; expected {stored}, with which the data in \

@@ -70,6 +70,7 @@ impl Opening<'_> {
         let log = RecordingLog::open(disk, directory, Durability::OnDisk)
             .map_err(failed(directory, layout::FILE_NAME))?;
         let past = match (findings.record.ownership.claim.confirmed(), evidence) {
+            (Some(_), _) if findings.record.ownership.origin.is_some() => Past::Forced,
             (Some(_), _) => Past::Kept,
             (None, Some(Evidence::File(record))) => Past::Lost {
                 record,

@@ -1,4 +1,4 @@
-//! Keeps the example auction, which is the default service, off another service's log.
+//! Keeps the example auction off another service's log.
 
 use crate::{
     admin::local::files::mark_at,
@@ -19,8 +19,7 @@ pub fn check_example_service(settings: &NodeSettings) -> Result<(), NodeError> {
     }
     Err(NodeError::contradiction(format!(
         "cluster.service=`auction` is invalid, because another service has used {}. Start that \
-         service's own program, or set cluster.service = \"none\" and start its container. If the log \
-         is really the example's, delete {name}.dat there",
+         service's own program, or set cluster.service = \"none\" and start its container",
         dir.display()
     )))
 }

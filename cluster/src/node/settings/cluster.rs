@@ -27,9 +27,9 @@ pub struct ClusterSettings {
 settings! {
     /// The components of a member that run in this process, in addition to its driver and archive.
     pub struct MemberComponents {
-        /// The service that runs in this process. With `none`, the service container runs in a
-        /// separate process.
-        pub service: ServiceChoice = "auction", env "TARANIS_CLUSTER_SERVICE", allowed "auction or none";
+        /// The service that runs in this process. `own` is that of your program, and `auction` makes
+        /// `taranis node` run the example. With `none`, the service container runs in a separate process.
+        pub service: ServiceChoice = "own", env "TARANIS_CLUSTER_SERVICE", allowed "own, auction or none";
         /// The id of this process's service among the node's services.
         pub service_id: i32 = "0", env "AERON_CLUSTER_SERVICE_ID",
             allowed "0 to 9, less than service_count" if |id: &i32| (0..=9).contains(id);
@@ -86,7 +86,9 @@ impl Settings for ClusterSettings {
 /// The service that runs in a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServiceChoice {
-    /// The auction, which is this crate's example service.
+    /// The program's own service.
+    Own,
+    /// The example auction in `taranis node`, and in any other program its own service.
     Auction,
     /// No service. The service container runs in a separate process.
     None,
@@ -95,6 +97,7 @@ pub enum ServiceChoice {
 impl Setting for ServiceChoice {
     fn parse(text: &str) -> Option<Self> {
         match text {
+            "own" => Some(Self::Own),
             "auction" => Some(Self::Auction),
             "none" => Some(Self::None),
             _ => None,
@@ -103,6 +106,7 @@ impl Setting for ServiceChoice {
 
     fn show(&self) -> String {
         match self {
+            Self::Own => "own",
             Self::Auction => "auction",
             Self::None => "none",
         }

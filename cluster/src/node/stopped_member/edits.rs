@@ -11,7 +11,6 @@ use crate::{
     admin::local::error::{OperatorError, of_file},
     consensus::{
         identity::{Claim, Origin},
-        members::Member,
         roster::{Incarnation, Roster, Standing, Stored},
     },
     storage::{
@@ -25,8 +24,8 @@ use crate::{
 pub(crate) enum Edit {
     /// Makes the node the only voter of a cluster that it proposes.
     Found(Roster, Incarnation),
-    /// Makes a survivor the only member of a new cluster.
-    Force(Member, Incarnation),
+    /// Makes a survivor the only voter of a new cluster, whose roster has it first.
+    Force(Roster, Incarnation),
     /// Removes the roster.
     MakeStatic,
     /// Lets the node go on without the data that it lacks, in a new cluster.
@@ -67,12 +66,11 @@ impl Edit {
     fn apply(&self, record: &mut Record) {
         match self {
             Self::Found(roster, incarnation) => found(record, roster.clone(), *incarnation),
-            Self::Force(own, incarnation) => {
-                let roster = Roster::founded(own.clone(), *incarnation, [].iter());
+            Self::Force(roster, incarnation) => {
                 let generation = record.ownership.generation;
                 record.ownership = Ownership {
                     claim: Claim::Confirmed(roster.identity),
-                    owner: Some(own.id),
+                    owner: roster.voters().next(),
                     generation,
                     archive_generation: Some(generation),
                     // The next leader closes the sessions in the log without contacting their clients.
@@ -80,7 +78,7 @@ impl Edit {
                     ..Ownership::default()
                 };
                 record.lack.get_or_insert_default().is_accepted = true;
-                found(record, roster, *incarnation);
+                found(record, roster.clone(), *incarnation);
             }
             Self::MakeStatic => {
                 (record.roster, record.former_roster, record.member_ids) = (None, None, None);
@@ -136,7 +134,8 @@ mod tests {
 
     fn force(incarnation: u64) -> Edit {
         let own = member_of("0,a:1,a:2,a:3,a:0,a:5").unwrap();
-        Edit::Force(own, Incarnation::drawn(incarnation))
+        let incarnation = Incarnation::drawn(incarnation);
+        Edit::Force(Roster::founded(own, incarnation, [].iter()), incarnation)
     }
 
     /// Returns the files of a voter of cluster 1 whose `edit` has been killed after some changes, and whether

@@ -23,10 +23,11 @@ use crate::{
         plan::Plan,
         stopped::lock_stopped,
     },
+    backup::known_members,
     consensus::{
         identity,
         members::{Member, Members},
-        roster::{Incarnation, Roster, Standing, Stored},
+        roster::{Incarnation, Roster, RosterVersion, Standing, Stored},
     },
     module::membership::settings::Mode,
     node::{
@@ -259,7 +260,8 @@ impl<'a> StoppedMember<'a> {
     pub fn describe_force(&self) -> Result<String, OperatorError> {
         check_settings(self.settings)?;
         let Directories { cluster, archive } = self.directories;
-        let claim = self.directories.read()?.ownership.claim;
+        let record = self.directories.read()?;
+        let (claim, voters) = (record.ownership.claim, former_voters(&record, cluster));
         let plan = Plan::read(
             cluster,
             archive,
@@ -274,7 +276,8 @@ impl<'a> StoppedMember<'a> {
         let roster = plan.stored.as_ref().and_then(Stored::roster);
         let others: Vec<_> = match roster {
             Some(roster) => roster.entries.iter().map(|it| &it.member).collect(),
-            None => self.members.iter().collect(),
+            None if voters.is_empty() => self.members.iter().collect(),
+            None => voters.iter().collect(),
         };
         let others = others.iter().filter(|it| it.id != self.own.id);
         let dropped: Vec<_> = others
@@ -321,13 +324,44 @@ impl<'a> StoppedMember<'a> {
     /// # Errors
     /// As [`Self::describe_force`]. After [`OperatorError::File`], call this again.
     pub fn force(self) -> Result<String, OperatorError> {
-        self.describe_force()?;
-        let incarnation = draw()?;
-        self.write(&Edit::Force(self.own.clone(), incarnation))?;
-        let (id, identity) = (self.own.id, identity::Identity::drawn(incarnation.get()));
+        let (id, identity) = (self.own.id, self.begin_anew(&[])?);
         Ok(format!(
             "member {id} is the only member of cluster {identity}"
         ))
+    }
+
+    /// Like [`Self::force`], but the other voters join by themselves, on empty directories.
+    pub(crate) fn restore(self) -> Result<String, OperatorError> {
+        let former = former_voters(&self.directories.read()?, self.directories.cluster);
+        let others = joining(self.own, self.members, &former);
+        let (id, identity) = (self.own.id, self.begin_anew(&others)?);
+        let others: Vec<_> = others
+            .iter()
+            .map(|it| format!("{} ({})", it.id, it.ingress))
+            .collect();
+        Ok(match others.is_empty() {
+            true => format!("member {id} is the only member of cluster {identity}"),
+            false => format!(
+                "member {id} begins cluster {identity}, which these join: {}",
+                others.join(", ")
+            ),
+        })
+    }
+
+    fn begin_anew(&self, others: &[Member]) -> Result<identity::Identity, OperatorError> {
+        self.describe_force()?;
+        let former = former_voters(&self.directories.read()?, self.directories.cluster);
+        let (id, incarnation) = (self.own.id, draw()?);
+        let mut awaited: Vec<_> = match others {
+            [] => former.iter().map(|it| it.id).collect(),
+            _ => others.iter().map(|it| it.id).chain([id]).collect(),
+        };
+        awaited.sort_unstable();
+        let roster =
+            Roster::founded(self.own.clone(), incarnation, others.iter()).awaiting(awaited);
+        let identity = roster.identity;
+        self.write(&Edit::Force(roster, incarnation))
+            .map(|()| identity)
     }
 
     /// Removes the roster, so that the node can start with the static members in
@@ -350,8 +384,8 @@ impl<'a> StoppedMember<'a> {
             None | Some((Standing::Blank, _)) => {
                 return Err(refused(format!(
                     "member {id} has no roster, so it is not known to be a voter. Check cluster.dir, \
-                     or choose another survivor. If it is to rejoin, check the other members, and then move \
-                     its directories aside instead"
+                     or choose another survivor. If it is to rejoin, check the other members, and then run \
+                     `taranis cluster set-aside` instead"
                 )));
             }
         }
@@ -387,6 +421,31 @@ impl<'a> StoppedMember<'a> {
         keep_owner(self.directories.cluster)?;
         keep_owner(self.directories.archive)
     }
+}
+
+/// Returns the voters of the cluster whose data a member or a backup has. The list is empty if they are not known.
+pub(crate) fn former_voters(record: &Record, cluster_dir: &Path) -> Vec<Member> {
+    match record.roster.as_ref().and_then(Stored::roster) {
+        Some(roster) if roster.stamp != RosterVersion::FOUNDING => {
+            let voters = roster.entries.iter().filter(|it| it.is_voter);
+            voters.map(|it| it.member.clone()).collect()
+        }
+        _ => known_members::voters_in(&OsDisk, cluster_dir),
+    }
+}
+
+/// Returns the other voters of a restored cluster. A member in a former voter's place has the former ones. Any other
+/// takes those in its settings, but none at a former address, because it may be a rehearsal beside the live cluster.
+fn joining(own: &Member, configured: &Members, former: &[Member]) -> Vec<Member> {
+    let is_former = |member: &Member| former.iter().any(|it| it.consensus == member.consensus);
+    let all: Vec<_> = match former.contains(own) {
+        true => former.iter().collect(),
+        false => configured.iter().filter(|it| !is_former(it)).collect(),
+    };
+    all.into_iter()
+        .filter(|it| it.id != own.id)
+        .cloned()
+        .collect()
 }
 
 fn directories_of(settings: &NodeSettings) -> Directories<'_> {
@@ -478,4 +537,32 @@ pub(crate) fn draw() -> Result<Incarnation, OperatorError> {
     let random = system_key(&OsDisk).and_then(|key| key.first_chunk().copied());
     let random = random.ok_or_else(|| refused("/dev/urandom cannot be read".to_owned()))?;
     Ok(Incarnation::drawn(u64::from_le_bytes(random)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restored_cluster_calls_the_former_voters_only_from_the_place_of_one() {
+        let members = |list: &str| {
+            let entry = |it: &str| {
+                let (id, host) = it.split_at(1);
+                format!("{id},{host}:1,{host}:2,{host}:3,{host}:0,{host}:5")
+            };
+            let entries: Vec<_> = list.split(' ').map(entry).collect();
+            entries.join("|").parse::<Members>().unwrap()
+        };
+        let former = Vec::from_iter(members("0a 2c 3d").iter().cloned());
+        for (configured, former, expected) in [
+            ("0a 1b 2c", &former[..], &[2, 3][..]),
+            ("0x 1y 2z", &former, &[1, 2]),
+            ("0x 2c 3d", &former, &[]),
+            ("0a 1b 2c", &[], &[1, 2]),
+        ] {
+            let all = members(configured);
+            let others = joining(all.get(0).unwrap(), &all, former);
+            assert_eq!(Vec::from_iter(others.iter().map(|it| it.id)), expected);
+        }
+    }
 }

@@ -21,7 +21,9 @@ use crate::{
 };
 
 /// The settings that suit three nodes on one machine: small buffers, and a quick failover.
-const SETTINGS: [&str; 6] = [
+const SETTINGS: [&str; 7] = [
+    // A program with a service of its own runs that.
+    "cluster.service=auction",
     "driver.term_buffer_length=4m",
     // The line above bounds the egress, and a local client may ask for IPC.
     "cluster.egress_channel=",

@@ -1,12 +1,5 @@
 //! The file through which the processes of one gateway pass on its caller id and its numbering (09 §19.4 O 9).
 //!
-//! ```text
-//! 64a0bc3a59bbf23b014e2d5e60f392fb
-//! of cluster 343c4e10207a273b  if the cluster has an identity
-//! began after 200 requests     if earlier ids, which the cluster has forgotten, had any
-//! ended after 350 requests     if the last process has ended cleanly
-//! ```
-//!
 //! Each process replaces the file before it sends. At its end, it appends to the file that it has created, so
 //! a process that another has superseded writes only to a file without a name. It locks that file, for the sake of
 //! a successor that cannot replace it.
@@ -18,93 +11,15 @@
 
 use std::{
     fmt::Display,
-    fs::{self, File, OpenOptions},
+    fs::File,
     io::{self, ErrorKind, Write as _},
-    os::unix::fs::{MetadataExt as _, fchown},
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::io::{
-    follow_links,
-    permissions::{create_new, without_others},
-    whole_file::read_text,
-};
+use taranis_cluster::client::id_record::{Record, describe, end_line, error_of, replace};
+use taranis_runtime::io::follow_links;
 
 use crate::cluster::{CallerId, ClusterError};
-
-/// What an id file says.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Record {
-    id: CallerId,
-    cluster: Option<u64>,
-    /// The number of requests before the first one with this id.
-    began_after: u64,
-    ended_after: Option<u64>,
-}
-
-impl Record {
-    fn parse(text: &str) -> Result<Self, String> {
-        // A crash during the last write can leave zeros or a part of the line.
-        let lines = text
-            .lines()
-            .map(|it| it.trim_matches(|it: char| it.is_whitespace() || it == '\0'));
-        let mut lines = lines.filter(|it| !it.is_empty());
-        let id = lines.next().unwrap_or_default().parse::<CallerId>();
-        let mut record = Self {
-            id: id.map_err(|error| error.to_string())?,
-            cluster: None,
-            began_after: 0,
-            ended_after: None,
-        };
-        for line in lines {
-            let words: Vec<_> = line.split_whitespace().collect();
-            let count = words.get(2).and_then(|it| it.parse().ok());
-            match (&words[..], count.filter(|it| *it < u64::MAX / 2)) {
-                (["of", "cluster", identity], _) => {
-                    let invalid =
-                        |_| format!("`{line}` is invalid; expected 16 hexadecimal digits");
-                    record.cluster = Some(u64::from_str_radix(identity, 16).map_err(invalid)?);
-                }
-                (["began", "after", _, "requests"], Some(count)) => record.began_after = count,
-                (["ended", "after", _, "requests"], Some(_)) => record.ended_after = count,
-                (_, count) if end_line(count.unwrap_or(0)).starts_with(line) => {}
-                _ => {
-                    return Err(format!(
-                        "`{line}` is invalid; expected `ended after NUMBER requests`"
-                    ));
-                }
-            }
-        }
-        Ok(record)
-    }
-
-    /// Returns the file's text at the start of a process.
-    fn to_text(self) -> String {
-        let cluster = self.cluster.map(|it| format!("of cluster {it:016x}\n"));
-        let began =
-            (self.began_after > 0).then(|| format!("began after {} requests\n", self.began_after));
-        format!(
-            "{}\n{}{}",
-            self.id,
-            cluster.unwrap_or_default(),
-            began.unwrap_or_default()
-        )
-    }
-
-    fn read(path: &Path) -> Result<Option<Self>, ClusterError> {
-        match read_text(path) {
-            Ok(text) => Self::parse(&text)
-                .map(Some)
-                .map_err(|it| error_of(path, it)),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error_of(path, error)),
-        }
-    }
-}
-
-fn end_line(count: u64) -> String {
-    format!("ended after {count} requests\n")
-}
 
 /// What a cluster has said when it accepted a gateway.
 #[derive(Clone, Copy, Debug)]
@@ -266,7 +181,7 @@ impl IdFile {
             ClusterError::Expired => {
                 "the cluster does not know this id, and the file has no count of a clean end. Check the endpoints \
                  and the credentials. If the gateway was away for longer than cluster.caller_timeout, find out how \
-                 many of its requests were applied, and add the line `ended after NUMBER requests` to the file. \
+                 many of its requests were applied, and run `taranis cluster resume-gateway FILE --applied NUMBER`. \
                  Without the file, numbering begins again at 1"
             }
             ClusterError::Superseded => {
@@ -274,11 +189,11 @@ impl IdFile {
             }
             ClusterError::RolledBack { .. } => {
                 "the cluster has lost requests that it had confirmed. To continue after the last one that it has, \
-                 remove any lines `ended after` and `of cluster` from the file, and start the gateway again"
+                 run `taranis cluster resume-gateway FILE`, and start the gateway again"
             }
             ClusterError::OtherCluster { .. } => {
                 "another cluster has answered. Check the endpoints. If the cluster has been restored, find out which \
-                 requests it has lost, remove the line `of cluster` from the file, and start the gateway again"
+                 requests it has lost, run `taranis cluster resume-gateway FILE`, and start the gateway again"
             }
             _ => return Some(self),
         };
@@ -289,14 +204,6 @@ impl IdFile {
     fn warn(&self, what: impl Display) {
         super::agreement::warn(describe(&self.path, what));
     }
-}
-
-fn describe(path: &Path, what: impl Display) -> String {
-    format!("the gateway's id file {}: {what}", path.display())
-}
-
-fn error_of(path: &Path, what: impl Display) -> ClusterError {
-    ClusterError::Setup(describe(path, what).into())
 }
 
 /// Returns whether a file that `error` keeps this process from replacing has `id`, and can never get a count. A
@@ -311,29 +218,12 @@ fn stays_without_count(path: &Path, id: CallerId, error: &io::Error) -> bool {
     !is_full && is_unlocked() && Record::read(path).is_ok_and(|it| it.is_some_and(lacks_count))
 }
 
-/// Replaces a file in such a way that a crash leaves either the old or the new one. Its owner and its group
-/// keep their access. Returns the new file, which is locked. The caller syncs the directory.
-fn replace(path: &Path, text: &str) -> io::Result<File> {
-    let mut staging = path.as_os_str().to_owned();
-    staging.push(".new");
-    // A crash may have left one.
-    let _ = fs::remove_file(&staging);
-    let mut file = create_new(OpenOptions::new().append(true), staging.as_ref())?;
-    if let Ok(old) = fs::metadata(path) {
-        // Only root may give a file away.
-        let _ = fchown(&file, Some(old.uid()), Some(old.gid()));
-        file.set_permissions(without_others(&old))?;
-    }
-    file.lock()?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(staging, path)?;
-    Ok(file)
-}
-
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::{PermissionsExt as _, symlink};
+    use std::{
+        fs,
+        os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink},
+    };
 
     use taranis_runtime::testing::FreshDir;
 
@@ -511,5 +401,37 @@ mod tests {
         ));
         begin(100, Some(8), true).unwrap();
         begin(100, Some(8), false).unwrap();
+    }
+
+    #[test]
+    fn a_resumed_file_goes_on_with_a_cluster_that_has_less_or_does_not_know_it() {
+        let dir = FreshDir::on_disk("id-file-resumed");
+        let path = dir.join("id");
+        let begin = |id, committed, cluster| {
+            let mut file = IdFile::read(path.clone())?;
+            let cluster = Some(cluster);
+            file.begin(Acceptance {
+                cluster,
+                ..accepted(id, committed)
+            })
+            .map(|()| file)
+        };
+        let resume = |applied| crate::typed::resume_gateway(&path, applied);
+        resume(None).unwrap_err();
+        let running = begin(id("1"), 0, 7).unwrap();
+        assert!(
+            resume(None)
+                .unwrap_err()
+                .to_string()
+                .contains("a running gateway")
+        );
+        running.end(200);
+        begin(id("1"), 100, 8).unwrap_err();
+        resume(Some(u64::MAX)).unwrap_err();
+        resume(None).unwrap();
+        drop(begin(id("1"), 100, 8).unwrap());
+        assert!(!IdFile::read(path.clone()).unwrap().has_count());
+        resume(Some(120)).unwrap();
+        assert_eq!(begin(id("2"), 0, 9).unwrap().began_after(id("2")), 120);
     }
 }

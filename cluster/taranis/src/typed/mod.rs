@@ -66,6 +66,8 @@ pub use self::{
     upgrade::{Conversions, Upgrade},
 };
 
+pub use taranis_cluster::client::id_record::resume_gateway;
+
 /// What the code of `#[derive(Data)]` calls. It may change in any release, so derive [`Data`](trait@Data) and do
 /// not implement it by hand.
 pub mod derived {

@@ -25,8 +25,8 @@ use crate::{
 const PAGE: &str = include_str!("../../../../docs/membership.md");
 /// The page's addresses, without their last number.
 const NETWORK: &str = "10.0.0.";
-/// Stand-ins for the programs that need other machines or root. A command under `sudo` either installs the trust
-/// file, or installs a member's directory, or works on the installed member.
+/// Stand-ins for the programs that need other machines or root. A command under `sudo` either
+/// installs a member's directory, or works on the installed member.
 const STAND_INS: &str = r#"
     scp() {
         [ "$1" != -r ] || shift
@@ -34,11 +34,9 @@ const STAND_INS: &str = r#"
         mkdir -p "../${to%:}"
         for file; do [ "$file" = "$to" ] || cp -pR "$file" "../${to%:}" || return; done
     }
-    ssh() (cd "../$1" && shift && "$@")
     sudo() {
         mkdir -p etc
         case "$*" in
-        "install "*" trusted /etc/taranis/") mv trusted etc;;
         "taranis cluster install "*) cp -p "$4"/* etc;;
         *) "$@" --config etc;;
         esac
@@ -46,7 +44,7 @@ const STAND_INS: &str = r#"
 "#;
 /// Writes the directories of the cluster that the page begins with. Its members run the example auction.
 const CONFIGURE: &str = r#"
-    taranis cluster init-config --production --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --into prod --data-dir "${PWD%/*}/data"
+    taranis cluster init-config --production --example --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --into prod --data-dir "${PWD%/*}/data"
     mkdir -p target/release && touch target/release/kv
 "#;
 const INSTALL: &str = "
@@ -312,16 +310,19 @@ fn a_cluster_is_founded_changed_and_recovered_as_the_page_says() {
     assert!(site.run(add).contains("voters [0, 1, 2], learners [3]"));
     site.run(install);
     let [replace, revoke] = steps("Replacing a machine");
-    assert!(site.run(replace).contains("its name is node-1"));
+    assert!(site.run(replace).contains("keys revoke node-1"));
     site.await_exit(2);
     site.run(revoke);
-    let trusted = fs::read_to_string(site.home(Some(4)).join("etc/trusted")).unwrap();
-    assert!(!trusted.contains("node-1") && trusted.contains("node-3"));
+    let status = site.succeed(&format!("{ADMIN} status --wait"));
+    assert!(
+        status.contains("member 3 has 0 of 1 revocations"),
+        "{status}"
+    );
     site.await_voters(1, &[0, 2, 3]);
     site.serve_by(3, 4);
 
     let [cancel] = steps("Repeating and cancelling");
-    assert!(site.run(cancel).contains("member_id = 4"));
+    assert!(site.run(cancel).contains("directory of member 4"));
     site.await_voters(1, &[0, 2, 3]);
 
     site.lose_disk(0, 1);

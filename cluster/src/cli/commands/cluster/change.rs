@@ -12,7 +12,13 @@ use crate::{
         local::{self, MemberChanges},
         output::{Cell, Progress},
     },
-    cli::commands::{CLI, member_files, show_line, stat::DriverDirFlag},
+    cli::commands::{
+        CLI,
+        deployment::{Deployment, VoterChange},
+        member_files::{self, quoted},
+        show_line,
+        stat::DriverDirFlag,
+    },
     node::{Member, NodeError},
     program::number,
 };
@@ -97,48 +103,106 @@ impl Add {
         } else {
             MemberChanges::add_learner
         };
-        self.files.prepare(&self.members)?;
-        self.via.send(&all(self.members, add))
+        self.files
+            .prepare(&self.members, self.via.deployment()?.as_ref())?;
+        let mut change = VoterChange::default();
+        if self.voter {
+            change = voters(&self.members);
+        }
+        self.via.send(&all(self.members, add), &change)
     }
 }
 
 impl Ids {
-    pub(super) fn run(
-        self,
-        change: fn(MemberChanges, i32) -> MemberChanges,
-    ) -> Result<ExitCode, NodeError> {
-        self.via.send(&all(self.ids, change))
+    pub(super) fn promote(self) -> Result<ExitCode, NodeError> {
+        let added = self.ids.clone();
+        self.via.send(
+            &all(self.ids, MemberChanges::promote),
+            &VoterChange {
+                added,
+                ..VoterChange::default()
+            },
+        )
+    }
+
+    pub(super) fn demote(self) -> Result<ExitCode, NodeError> {
+        let dropped = self.ids.clone();
+        self.via.send(
+            &all(self.ids, MemberChanges::demote),
+            &VoterChange {
+                dropped,
+                ..VoterChange::default()
+            },
+        )
     }
 
     pub(super) fn remove(self) -> Result<ExitCode, NodeError> {
-        self.via.remove(MemberChanges::new(), &self.ids)
+        let dropped = self.ids;
+        self.via.remove(
+            MemberChanges::new(),
+            &VoterChange {
+                dropped,
+                ..VoterChange::default()
+            },
+        )
     }
 }
 
 impl Replace {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
-        self.files.prepare(&self.new)?;
+        self.files
+            .prepare(&self.new, self.via.deployment()?.as_ref())?;
+        let change = VoterChange {
+            dropped: self.old,
+            ..voters(&self.new)
+        };
         self.via
-            .remove(all(self.new, MemberChanges::add_voter), &self.old)
+            .remove(all(self.new, MemberChanges::add_voter), &change)
     }
 }
 
 impl Move {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
-        self.via.send(&all(self.members, MemberChanges::move_to))
+        let placed = self.members.clone();
+        self.via.send(
+            &all(self.members, MemberChanges::move_to),
+            &VoterChange {
+                placed,
+                ..VoterChange::default()
+            },
+        )
+    }
+}
+
+fn voters(new: &[Member]) -> VoterChange {
+    VoterChange {
+        added: new.iter().map(|it| it.id).collect(),
+        dropped: Vec::new(),
+        placed: new.to_vec(),
     }
 }
 
 impl Via {
-    /// Sends a request that also removes the members `ids`, and says which keys to revoke.
-    fn remove(&self, others: MemberChanges, ids: &[i32]) -> Result<ExitCode, NodeError> {
+    /// Returns the deployment whose script runs the command, unless a flag may name another cluster.
+    fn deployment(&self) -> Result<Option<Deployment>, NodeError> {
+        match self.local.node.dir.is_some() || self.remote.has_endpoints() {
+            true => Ok(None),
+            false => Deployment::of_script(),
+        }
+    }
+
+    /// Sends a request that also removes the dropped members, and says which keys to revoke.
+    fn remove(&self, others: MemberChanges, change: &VoterChange) -> Result<ExitCode, NodeError> {
         // The local driver stops if its own member is removed.
-        let is_encrypted = self.is_encrypted()?;
-        let status = self.send(&ids.iter().copied().fold(others, MemberChanges::remove))?;
+        let (is_encrypted, ids) = (self.is_encrypted()?, &change.dropped);
+        let status = self.send(
+            &ids.iter().copied().fold(others, MemberChanges::remove),
+            change,
+        )?;
         for id in ids.iter().filter(|_| is_encrypted) {
             CLI.note(&format!(
-                "Once member {id} has stopped, revoke its key: delete its line from every trust \
-                 file. If init-config or --like wrote the key, its name is node-{id}."
+                "Once member {id} has stopped, revoke its key. If init-config or this command wrote the key, \
+                 run `taranis keys revoke node-{id}`."
             ));
         }
         Ok(status)
@@ -156,9 +220,9 @@ impl Via {
         }))
     }
 
-    /// Sends a request, waits until it has taken effect, and prints the result.
-    fn send(&self, changes: &MemberChanges) -> Result<ExitCode, NodeError> {
-        let node = &self.local.node;
+    /// Sends a request, waits until it has taken effect, updates the deployment, and prints the result.
+    fn send(&self, changes: &MemberChanges, change: &VoterChange) -> Result<ExitCode, NodeError> {
+        let (node, deployment) = (&self.local.node, self.deployment()?);
         let done = if self.remote.is_used(node)? {
             let mut remote = self.remote.connect(node.cluster_id)?;
             remote.change_members(changes, node.timeout())?
@@ -168,6 +232,14 @@ impl Via {
             let show = |awaited: &str| progress.update(|| awaited.to_owned());
             changes.apply(&member, &self.local.control()?, node.timeout(), show)?
         };
+        if let Some(deployment) = deployment
+            && deployment.update(change)?
+        {
+            let root = quoted(deployment.root());
+            CLI.note(&format!(
+                "The scripts and the settings in {root} have the new members."
+            ));
+        }
         let fields = vec![("done", Cell::Text(done.clone()))];
         show_line(&done, fields, self.local.json)
     }

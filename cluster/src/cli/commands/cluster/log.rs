@@ -1,4 +1,4 @@
-//! The `taranis cluster` subcommands that decode a node's log and its snapshots, or restore them.
+//! The `taranis cluster` subcommands that decode a node's log and its snapshots.
 
 use std::{
     fs::OpenOptions,
@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use clap::{ArgGroup, Args, value_parser};
+use clap::{Args, value_parser};
 use taranis_runtime::{clock::Now, io::permissions::create_new};
 use taranis_transport::tools::date;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
@@ -23,7 +23,6 @@ use crate::{
     cli::{
         client::refused,
         commands::{CLI, json, show},
-        restore::RestorePoint,
     },
     consensus::codecs::ClusterTimeUnit,
     node::NodeError,
@@ -82,68 +81,8 @@ pub(super) struct ShowSnapshot {
     extract: Option<PathBuf>,
 }
 
-/// The flags of `taranis cluster restore`.
-#[derive(Debug, Args)]
-#[command(
-    group(ArgGroup::new("end").required(true)),
-    after_help = "Example: taranis cluster restore --config node-0.toml --before 4320 --into restored"
-)]
-pub(super) struct Restore {
-    #[command(flatten)]
-    node: WithArchive,
-    /// Keep the log up to and including the event at this position. If later requests share its pack, that is dropped whole.
-    #[arg(long, value_name = "POSITION", value_parser = position, group = "end")]
-    to: Option<i64>,
-    /// Keep the log before the event at this position.
-    #[arg(long, value_name = "POSITION", value_parser = position, group = "end")]
-    before: Option<i64>,
-    /// Keep the log up to this time: `YYYY-MM-DD[ HH:MM:SS[.mmm]]` in UTC, an age such as `5min`, or a number in the cluster's
-    /// time unit.
-    #[arg(long, value_name = "TIME", value_parser = time, group = "end")]
-    until: Option<Time>,
-    /// A new directory, which gets the subdirectories `cluster` and `archive`.
-    #[arg(long, value_name = "DIR")]
-    into: PathBuf,
-    /// Write the directories. Without this flag, the command only prints what it would drop, and
-    /// exits with status 1.
-    #[arg(long)]
-    accept_loss: bool,
-}
-
-impl Restore {
-    pub(super) fn run(self) -> Result<ExitCode, NodeError> {
-        let point = match self.until {
-            Some(time) => {
-                let unit = time_unit_of(&open(&self.node)?)?;
-                RestorePoint::Time(time.range(unit).1)
-            }
-            None => RestorePoint::Position(self.to.unwrap_or_else(|| self.before.unwrap_or(0) - 1)),
-        };
-        let settings = self.node.settings()?;
-        let restore = crate::cli::restore::Restore::plan(&settings, point, &self.into)?;
-        CLI.print(&match self.node.is_json() {
-            true => json::table(&restore.to_table()),
-            false => restore.to_text(),
-        })?;
-        if !self.accept_loss {
-            CLI.print_error("nothing was written. Add --accept-loss to drop all that");
-            return Ok(ExitCode::FAILURE);
-        }
-        CLI.note(&restore.write()?);
-        CLI.note(
-            "Stop all members, and move their directories aside. Then give each a copy of these \
-             two that keeps their holes and owners, as `cp -a` and `rsync -aS` do, and start them \
-             all. With a roster, run `taranis cluster force` on one copy \
-             instead, and add the others with --voter, on empty directories. Backup nodes need empty ones too. \
-             The new identity does not keep out Java members, or \
-             directories that had no identity.",
-        );
-        Ok(ExitCode::SUCCESS)
-    }
-}
-
 /// Parses a position, also with the commas that `status` prints.
-fn position(text: &str) -> Result<i64, &'static str> {
+pub(super) fn position(text: &str) -> Result<i64, &'static str> {
     let position = text.replace(',', "").parse().ok();
     position
         .filter(|it| *it >= 0)
@@ -156,7 +95,7 @@ pub(super) enum Time {
     EpochMs(i64),
 }
 
-fn time(text: &str) -> Result<Time, &'static str> {
+pub(super) fn time(text: &str) -> Result<Time, &'static str> {
     time_at(text.trim(), Now::read().epoch_ms())
 }
 
@@ -215,7 +154,7 @@ pub(super) fn time_at(text: &str, now_ms: i64) -> Result<Time, &'static str> {
 
 impl Time {
     /// Returns the first and the last cluster time that this stands for.
-    const fn range(self, unit: ClusterTimeUnit) -> (i64, i64) {
+    pub(super) const fn range(self, unit: ClusterTimeUnit) -> (i64, i64) {
         let per_ms = unit.of_nanos(1_000_000);
         match self {
             Self::Cluster(time) => (time, time),

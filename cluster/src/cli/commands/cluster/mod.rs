@@ -12,6 +12,7 @@ mod log;
 mod new_directories;
 mod new_nodes;
 mod remote;
+mod restore;
 mod roster;
 mod scrub;
 mod slow;
@@ -21,7 +22,7 @@ mod transfer;
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use crate::{
-    admin::local::{AdminCommand, Member, MemberChanges, StoppedNode},
+    admin::local::{AdminCommand, Member, StoppedNode},
     cli::client::Endpoint,
     cli::commands::CLI,
     node::NodeError,
@@ -108,8 +109,15 @@ enum Sub {
     /// Make a stopped node begin a new log from its latest snapshot. All later entries are lost.
     #[command(alias = "seed-recording-log-from-snapshot")]
     Seed(files::Seed),
-    /// Write new directories that end at an earlier position or time. All later entries are lost.
-    Restore(log::Restore),
+    /// Make a stopped member begin a new cluster from a backup, or from an earlier position or time. All later
+    /// entries are lost.
+    Restore(restore::Restore),
+    /// Move the data of a stopped member or backup aside, so that it starts as on a new disk.
+    SetAside(restore::SetAside),
+    /// Let a stopped member use a damaged segment unverified, if no member has a good copy.
+    AcceptDamage(restore::AcceptDamage),
+    /// Let a stopped gateway go on after a restore, a rollback or an expiry.
+    ResumeGateway(restore::ResumeGateway),
     /// Sort the entries of a stopped node's recording log into log order.
     #[command(alias = "sort-recording-log")]
     Sort(files::Files),
@@ -174,8 +182,8 @@ impl Cluster {
             Sub::Install(install) => install.run(),
             Sub::Init(init) => init.run(),
             Sub::Add(add) => add.run(),
-            Sub::Promote(ids) => ids.run(MemberChanges::promote),
-            Sub::Demote(ids) => ids.run(MemberChanges::demote),
+            Sub::Promote(ids) => ids.promote(),
+            Sub::Demote(ids) => ids.demote(),
             Sub::Remove(ids) => ids.remove(),
             Sub::Replace(replace) => replace.run(),
             Sub::Move(members) => members.run(),
@@ -198,6 +206,9 @@ impl Cluster {
             Sub::Invalidate(files) => files.change(StoppedNode::invalidate_latest_snapshot),
             Sub::Seed(seed) => seed.run(),
             Sub::Restore(restore) => restore.run(),
+            Sub::AcceptDamage(segment) => segment.run(),
+            Sub::SetAside(node) => node.run(),
+            Sub::ResumeGateway(gateway) => gateway.run(),
             Sub::Sort(files) => files.change(StoppedNode::sort),
             Sub::Repair(files) => files.repair(),
             Sub::Activate(activate) => activate.run(),

@@ -9,7 +9,7 @@ use std::{
 use taranis_runtime::io::whole_file::read_text;
 use taranis_transport::security::Secret;
 
-use super::new_nodes::{NewNode, describes, key_name};
+use super::new_nodes::{NewNode, Signer, describes, key_name};
 use crate::{
     cli::commands::{
         CLI,
@@ -45,23 +45,31 @@ impl Model {
     }
 
     /// Writes a directory for each of the `new` members that has none, and says what to do with it.
-    pub(super) fn copy_for(&self, new: &[Member], into: &Path) -> Result<(), NodeError> {
+    pub(super) fn copy_for(
+        &self,
+        new: &[Member],
+        into: &Path,
+        signer: &Signer,
+    ) -> Result<(), NodeError> {
         let (mut directories, mut notes, mut trust_lines) = (Vec::new(), Vec::new(), String::new());
         let mut trust_file = None;
         for member in new {
             let (id, name) = (member.id, format!("node-{}", member.id));
             let node = NewNode::like(&self.settings, member, new, Some(&self.dir))?;
-            trust_file = own_file(&node, "encryption", "trusted");
-            notes.push(instructions(&node, member, &into.join(&name)));
+            trust_file =
+                own_file(&node, "encryption", "trusted").filter(|_| signer.needs_listing());
             // A repeated command keeps the files, which may have been edited or copied.
             if describes(&into.join(&name), member) {
                 continue;
             }
+            notes.push(instructions(&node, member, &into.join(&name), signer));
             let mut files = self.shared_files(&node)?;
             let heading = format!("# Member {id}. {CONFIG_DIR} is the directory of this file.\n");
             files.push(NewFile::private(NODE_FILE, heading + &node.sections()));
             if node.key_path().is_some() {
-                files.push(keys::new_file(&name, "members", &mut trust_lines)?);
+                let key = signer.key(id)?;
+                trust_lines += &(key.trust_line() + "\n");
+                files.push(keys::file_of(&key));
             }
             directories.push(Directory { name, files });
         }
@@ -144,7 +152,10 @@ fn member_ids(dir: &Path) -> BTreeSet<i32> {
 /// Returns the name and the public key in a line of a trust file.
 pub(super) fn entry(line: &str) -> Option<(&str, &str)> {
     let mut words = line.split('#').next()?.split_whitespace();
-    words.next().zip(words.next())
+    words
+        .next()
+        .filter(|it| !it.starts_with('@'))
+        .zip(words.next())
 }
 
 /// Returns the name of the file that a setting names, if that is directly in the node's directory.
@@ -156,10 +167,10 @@ fn own_file(node: &NewNode<'_>, section: &str, key: &str) -> Option<String> {
     (!name.contains('/')).then(|| name.to_owned())
 }
 
-fn instructions(node: &NewNode<'_>, member: &Member, dir: &Path) -> String {
+fn instructions(node: &NewNode<'_>, member: &Member, dir: &Path, signer: &Signer) -> String {
     let (id, host) = (member.id, host_of(member));
     let mut text = format!("The directory of member {id} is {}.\n", quoted(dir));
-    if node.key_path().is_some() {
+    if node.key_path().is_some() && signer.needs_listing() {
         text += &format!(
             "Add its key to the trust file of every member, backup, client and admin. This prints \
              the line:\n  taranis keys show {}\n",
@@ -202,7 +213,9 @@ mod tests {
         let member = |id| parse_member(&format!("{id},host{id}")).unwrap();
         let new: Vec<_> = ids.iter().map(member).collect();
         let model = Model::of(&site.join("node-0/node.toml")).unwrap();
-        model.copy_for(&new, site.path()).unwrap();
+        model
+            .copy_for(&new, site.path(), &Signer::of(&model.settings, true))
+            .unwrap();
         let trusted = site.join(format!("node-{}/trusted", ids.last().unwrap()));
         let trusted = fs::read_to_string(trusted).unwrap();
         let names: Vec<_> = trusted.lines().map(|it| entry(it).unwrap().0).collect();

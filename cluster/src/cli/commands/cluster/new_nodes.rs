@@ -8,14 +8,16 @@ use std::{
 
 use clap::Args;
 use taranis_runtime::io::whole_file::read_text;
-use taranis_transport::security::Secret;
+use taranis_transport::{driver::encryption::PrivateKey, security::Secret};
 
 use super::new_directories::Model;
 use crate::{
     cli::{
         client::refused,
         commands::{
-            CLI, keys,
+            CLI,
+            deployment::{Deployment, VoterChange},
+            keys,
             member_files::{self, Host, NewFile, ROSTER_MAX, quoted},
         },
     },
@@ -31,12 +33,39 @@ use crate::{
 pub(super) struct NewNodes {
     /// Write node-ID.toml for each new member, with the settings in this file of an existing member.
     /// If those use encryption, also write a key, node-ID.key. For a directory of
-    /// `init-config --production`, write the directory node-ID. No file is ever overwritten.
+    /// `init-config --production`, write the directory node-ID. Default: under admin/run, a voter's directory.
     #[arg(long, value_name = "FILE")]
     like: Option<PathBuf>,
-    /// The directory for those files. Default: the working directory.
+    /// The directory for those files. Default: the working directory, or without --like that of the deployment.
     #[arg(long, value_name = "DIR", requires = "like")]
     into: Option<PathBuf>,
+}
+
+/// The deployment of the model, if its authority can sign the new keys.
+pub(super) struct Signer(Option<Deployment>);
+
+impl Signer {
+    pub(super) fn of(settings: &Path, has_own_directory: bool) -> Self {
+        let file = std::path::absolute(settings).unwrap_or_default();
+        let root = file.ancestors().nth(1 + usize::from(has_own_directory));
+        Self(
+            root.and_then(Deployment::at)
+                .filter(Deployment::has_authority),
+        )
+    }
+
+    /// Returns whether every trust file needs the line of a new key.
+    pub(super) const fn needs_listing(&self) -> bool {
+        self.0.is_none()
+    }
+
+    pub(super) fn key(&self, id: i32) -> Result<PrivateKey, NodeError> {
+        let name = format!("node-{id}");
+        match &self.0 {
+            Some(deployment) => deployment.issue(&name, "members"),
+            None => keys::generate(&name, "members"),
+        }
+    }
 }
 
 /// A setting that differs from its default.
@@ -50,15 +79,35 @@ struct Line {
 impl NewNodes {
     /// Writes or prints the settings of the `new` members, and says what else they need. This comes
     /// before the request, which may wait for those nodes.
-    pub(super) fn prepare(&self, new: &[Member]) -> Result<(), NodeError> {
-        let Some(like) = &self.like else {
+    pub(super) fn prepare(
+        &self,
+        new: &[Member],
+        deployment: Option<&Deployment>,
+    ) -> Result<(), NodeError> {
+        let (like, dir) = match (&self.like, deployment) {
+            (Some(like), _) => (Some(settings_file(like)), self.into.as_deref()),
+            (None, Some(deployment)) => (deployment.model()?, Some(deployment.root())),
+            (None, None) => (None, None),
+        };
+        let (Some(like), dir) = (&like, dir.unwrap_or_else(|| Path::new("."))) else {
             new.iter().for_each(|member| CLI.note(&outline(member)));
             return Ok(());
         };
-        let dir = self.into.as_deref().unwrap_or_else(|| Path::new("."));
-        let like = &settings_file(like);
-        if let Some(model) = Model::of(like) {
-            return model.copy_for(new, dir);
+        if let Some(deployment) = deployment {
+            // A mistyped address may have left a directory.
+            let voters = deployment.voter_ids()?;
+            let is_left =
+                |it: &&Member| !voters.contains(&it.id) && deployment.member_dir(it.id).exists();
+            let placed = new.iter().filter(is_left).cloned().collect();
+            deployment.update(&VoterChange {
+                placed,
+                ..VoterChange::default()
+            })?;
+        }
+        let model = Model::of(like);
+        let signer = Signer::of(like, model.is_some());
+        if let Some(model) = model {
+            return model.copy_for(new, dir, &signer);
         }
         let (mut files, mut notes) = (Vec::new(), Vec::new());
         let config_dir = config_dir_in(like);
@@ -67,9 +116,9 @@ impl NewNodes {
             let path = dir.join(member_files::name(member.id));
             // A repeated command keeps the files, which may have been edited or copied.
             if !describes(&path, member) {
-                files.extend(node.files()?);
+                files.extend(node.files(&signer)?);
             }
-            notes.push(node.instructions(dir));
+            notes.push(node.instructions(dir, &signer));
         }
         member_files::write_all(&files, dir)?;
         notes.iter().for_each(|note| CLI.note(note));
@@ -199,7 +248,7 @@ impl<'a> NewNode<'a> {
         text
     }
 
-    fn files(&self) -> Result<Vec<NewFile>, NodeError> {
+    fn files(&self, signer: &Signer) -> Result<Vec<NewFile>, NodeError> {
         let id = self.member.id;
         let mut files = vec![NewFile {
             name: member_files::name(id),
@@ -207,24 +256,25 @@ impl<'a> NewNode<'a> {
             is_private: self.is_private,
         }];
         if self.key_path().is_some() {
-            let (name, mut trusted) = (format!("node-{id}"), String::new());
-            files.push(keys::new_file(&name, "members", &mut trusted)?);
+            files.push(keys::file_of(&signer.key(id)?));
         }
         Ok(files)
     }
 
-    fn instructions(&self, dir: &Path) -> String {
+    fn instructions(&self, dir: &Path, signer: &Signer) -> String {
         let (id, host) = (self.member.id, host_of(self.member));
         let settings = member_files::name(id);
         let path = quoted(&dir.join(&settings));
         let mut text = format!("The settings of member {id} are in {path}.\n");
         let mut needed = vec![&*settings];
-        if let Some(key) = self.key_path() {
+        if self.key_path().is_some() && signer.needs_listing() {
             text += &format!(
                 "Add its key to the trust file of every member and every client. This prints the \
                  line:\n  taranis keys show {}\n",
                 quoted(&dir.join(key_name(id)))
             );
+        }
+        if let Some(key) = self.key_path() {
             needed.extend([key].into_iter().chain(self.value("encryption", "trusted")));
         }
         for users in ["admin", "cluster", "archive"].map(|it| self.value(it, "users")) {
@@ -362,7 +412,7 @@ mod tests {
     fn a_new_node_gets_the_settings_of_its_model_with_its_own_entry_directories_and_key() {
         let dir = FreshDir::on_disk("new-node");
         let (flags, new) = (flags(&dir, MODEL), [parse_member("4,c:1").unwrap()]);
-        flags.prepare(&new).unwrap();
+        flags.prepare(&new, None).unwrap();
         let expected = MODEL
             .replace("aeron-1", "aeron-4")
             .replace("node-1/", "node-4/")
@@ -377,7 +427,7 @@ mod tests {
         let mode = fs::metadata(dir.join("node-4.toml")).unwrap().permissions();
         assert_eq!(mode.mode() & 0o077, 0);
         let node = NewNode::like(&dir.join("model.toml"), &new[0], &new, None).unwrap();
-        let text = node.instructions(Path::new("."));
+        let text = node.instructions(Path::new("."), &Signer(None));
         for part in [
             "every member and every client",
             "Check process.metrics_endpoint",
@@ -387,8 +437,8 @@ mod tests {
         }
 
         let key = fs::read(dir.join("node-4.key")).unwrap();
-        flags.prepare(&new).unwrap();
-        let elsewhere = flags.prepare(&[parse_member("4,d").unwrap()]);
+        flags.prepare(&new, None).unwrap();
+        let elsewhere = flags.prepare(&[parse_member("4,d").unwrap()], None);
         assert!(elsewhere.unwrap_err().to_string().contains("exists"));
         assert_eq!(fs::read(dir.join("node-4.key")).unwrap(), key);
     }
@@ -407,7 +457,9 @@ mod tests {
             like: Some(dir.join("node-1.toml")),
             into: Some(into.path().to_owned()),
         };
-        flags.prepare(&[parse_member("4,d").unwrap()]).unwrap();
+        flags
+            .prepare(&[parse_member("4,d").unwrap()], None)
+            .unwrap();
         let text = fs::read_to_string(into.join("node-4.toml")).unwrap();
         for path in [
             "\"$CONFIG_DIR/node-4/node-10\"",
@@ -441,13 +493,13 @@ mod tests {
             FreshDir::on_disk("new-plain"),
             [parse_member("4,d").unwrap()],
         );
-        let error = flags(&dir, "").prepare(&new).unwrap_err().to_string();
+        let error = flags(&dir, "").prepare(&new, None).unwrap_err().to_string();
         assert!(
             error.contains("expected the settings of a member"),
             "{error}"
         );
         let plain = MODEL.split_once("[encryption]").unwrap().0;
-        flags(&dir, plain).prepare(&new).unwrap();
+        flags(&dir, plain).prepare(&new, None).unwrap();
         assert!(describes(&dir.join("node-4.toml"), &new[0]));
         assert!(!dir.join("node-4.key").exists());
     }

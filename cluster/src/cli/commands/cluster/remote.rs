@@ -4,14 +4,14 @@ use std::net::{IpAddr, SocketAddr};
 
 use clap::Args;
 use taranis_runtime::{config::system_environment, signals::Signals};
-use taranis_transport::security::Secret;
+use taranis_transport::{driver::encryption::EncryptionMode, security::Secret};
 
 use super::{NodeFlags, local_target::LocalMembers};
 use crate::{
     admin::CREDENTIALS_VARIABLE,
     cli::{
         client::{ClusterFlags, Endpoint, refused},
-        commands::installed,
+        commands::{installed, keys::read_trust},
         remote::{Remote, RemoteContext},
     },
     client::ENDPOINTS_VARIABLE,
@@ -55,6 +55,23 @@ impl RemoteFlags {
             members.check_against(&supplied, &dir)?;
         }
         Ok(!supplied.is_empty() && !members.is_among(&supplied))
+    }
+
+    pub(super) fn has_endpoints(&self) -> bool {
+        self.cluster.endpoints().is_some()
+    }
+
+    /// Returns the number of keys that this command's trust file revokes.
+    pub(super) fn revocations(&self) -> Result<i64, NodeError> {
+        let section = self.cluster.encryption()?.encryption;
+        let file = section
+            .trusted
+            .as_deref()
+            .filter(|_| section.mode() != EncryptionMode::Off);
+        Ok(file
+            .map(read_trust)
+            .transpose()?
+            .map_or(0, |it| it.revocations() as i64))
     }
 
     fn addresses(&self) -> Result<Vec<String>, NodeError> {

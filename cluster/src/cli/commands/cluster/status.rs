@@ -73,6 +73,7 @@ impl Status {
         } else {
             remote.status(timeout)?
         };
+        let status = status.with_own_revocations(self.remote.revocations()?);
         CLI.print(&if self.json {
             json::table(&status.to_table())
         } else {
@@ -88,7 +89,8 @@ impl Status {
         let (mut status, mut output) = (remote.status(timeout)?, io::stdout());
         let mut lines_shown = 0;
         loop {
-            let update = self.update(&status, output.is_terminal(), &mut lines_shown);
+            let shown = status.with_own_revocations(self.remote.revocations()?);
+            let update = self.update(&shown, output.is_terminal(), &mut lines_shown);
             if !deliver(&mut output, update.as_bytes())? {
                 return Ok(());
             }

@@ -15,7 +15,9 @@ use crate::{
     cli::{
         client::refused,
         commands::{
-            CLI, keys,
+            CLI,
+            deployment::{AUTHORITY_FILE, TRUSTED},
+            keys,
             member_files::{self, Host, NewFile, ROSTER_MAX, quoted},
         },
     },
@@ -53,7 +55,7 @@ const CLIENT_VARIABLES: &str = "TARANIS_ENCRYPTION=require TARANIS_ENCRYPTION_KE
 /// Write the settings of each member of a new cluster.
 ///
 /// The files are node-0.toml, node-1.toml and so on, and each member keeps its data beside its file.
-/// Unless all hosts are loopback addresses, it also writes a key for each member and for one client.
+/// Unless all hosts are loopback addresses, it also writes an authority, and a key for each member and for one client.
 /// With --production, each member gets a directory instead. No file is ever overwritten.
 #[derive(Debug, Args)]
 #[command(
@@ -92,10 +94,12 @@ pub(crate) struct InitConfig {
     /// administration.
     #[arg(long)]
     production: bool,
-    /// The absolute path of your service's program on the members' machines. Default: the example
-    /// auction.
+    /// The absolute path of your service's program on the members' machines.
     #[arg(long, value_name = "PATH", requires = "production", value_parser = parse_program)]
     program: Option<String>,
+    /// Let the members run the example auction, in place of a program of yours.
+    #[arg(long, requires = "production", conflicts_with = "program")]
+    example: bool,
     /// The absolute path below which the members and the backup keep their data. Default:
     /// /var/lib/taranis, or their own directories if several members run on this machine.
     #[arg(long, value_name = "DIR", requires = "production", value_parser = parse_absolute)]
@@ -104,6 +108,12 @@ pub(crate) struct InitConfig {
     /// process.data_path_core and tuning.low_latency. Each member needs a machine of its own.
     #[arg(long, value_name = "CORE", value_parser = number::<u16>(0..=8_191))]
     data_path_core: Option<u16>,
+}
+
+/// Returns a member's settings with the line that asks `taranis node` for the example auction.
+fn with_example(settings: &str) -> String {
+    let line = "[cluster]\n# `taranis node` runs the example. Your own program runs its own service.\nservice = \"auction\"\n";
+    settings.replacen("[cluster]\n", line, 1)
 }
 
 /// Parses a path that needs no escapes in a settings file.
@@ -217,7 +227,7 @@ impl InitConfig {
         let mut files = member_files::settings_files(members, |id| self.sections(id));
         let process = format!("[process]\n{}", self.data_path_line());
         for Secret(text) in files.iter_mut().map(|file| &mut file.text) {
-            *text = text.replacen("[process]\n", &process, 1);
+            *text = with_example(&text.replacen("[process]\n", &process, 1));
         }
         if self.has_keys() {
             files.extend(key_files(members)?);
@@ -258,7 +268,7 @@ impl InitConfig {
         let (mut text, variables, client) = match self.has_keys() {
             true => (
                 "Copy node-N.toml, node-N.key and trusted into a directory on host N. Keep the \
-                 keys secret.\nIn that directory, "
+                 keys secret,\nand authority.key on this machine. In that directory, "
                     .to_owned(),
                 CLIENT_VARIABLES,
                 "a directory with client.key and trusted",
@@ -319,19 +329,20 @@ impl InitConfig {
     }
 }
 
-/// Returns a new key for each member and for one client, and the trust file with all of them.
+/// Returns a new authority, a key for each member and for one client, and the trust file.
 fn key_files(members: &Members) -> Result<Vec<NewFile>, NodeError> {
     let nodes = members
         .ids()
         .into_iter()
         .map(|id| (format!("node-{id}"), "members"));
-    let (mut files, mut trusted) = (Vec::new(), String::new());
+    let (mut files, mut authority) = (Vec::new(), keys::new_authority()?);
     for (name, group) in nodes.chain([("client".to_owned(), "clients")]) {
-        files.push(keys::new_file(&name, group, &mut trusted)?);
+        files.push(keys::signed_file(&name, group, &mut authority)?);
     }
+    files.push(NewFile::private(AUTHORITY_FILE, authority.file_text().0));
     files.push(NewFile {
-        name: "trusted".to_owned(),
-        text: Secret(trusted),
+        name: TRUSTED.to_owned(),
+        text: Secret(authority.trust_line() + "\n"),
         is_private: false,
     });
     Ok(files)

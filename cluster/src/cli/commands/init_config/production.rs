@@ -10,13 +10,15 @@ use taranis_runtime::io::permissions::create_directories;
 use taranis_runtime::io::whole_file::read_text;
 use taranis_transport::security::Users;
 
-use super::InitConfig;
+use super::{InitConfig, with_example};
 use crate::{
     admin::CREDENTIALS_VARIABLE,
     cli::{
         client::refused,
         commands::{
-            CLI, keys,
+            CLI,
+            deployment::{ADMIN, AUTHORITY_FILE, SCRIPT, TRUSTED, variable_line},
+            keys,
             member_files::{self, NewFile, quoted, system},
         },
     },
@@ -33,8 +35,9 @@ use crate::{
 const STATE_DIR: &str = "/var/lib/taranis";
 /// The file from which the package's unit takes the member's program.
 pub(crate) const PROGRAM_FILE: &str = "service.env";
-/// The script that runs a command with a client's key.
-const SCRIPT: &str = "run";
+/// A program may use other drivers too, and a Taranis client limits its own channels to the members.
+const CLIENT_PEERS: &str = r#"# Aeron's clients need a driver that talks only to the members.
+[ "${2-}" != driver ] || export TARANIS_ENCRYPTION_PEERS="${TARANIS_ENCRYPTION_PEERS-members}""#;
 /// The distance from `--port` to the first member's metrics port. The backup has the one before.
 const METRICS_OFFSET: usize = 402;
 
@@ -94,12 +97,11 @@ impl Production<'_> {
     pub(super) fn write(&self) -> Result<(), NodeError> {
         write_directories(&self.directories()?, &self.flags.into)?;
         CLI.print(&self.instructions())?;
-        if self.flags.program.is_none() {
-            CLI.note(&format!(
-                "note: without --program, the members run the example auction, and their data will \
-                 not suit another service. To run yours, name it in each {PROGRAM_FILE} before the \
-                 first start"
-            ));
+        if self.flags.program.is_none() && !self.flags.example {
+            CLI.note(
+                "note: neither --program nor --example names a service, so only your own program \
+                 can run these members, and the package's unit cannot",
+            );
         }
         Ok(())
     }
@@ -111,11 +113,17 @@ impl Production<'_> {
 
     fn directories(&self) -> Result<Vec<Directory>, NodeError> {
         let (admins, credentials) = self.admins()?;
-        let (mut all, mut trusted) = (Vec::new(), String::new());
+        let mut all = Vec::new();
+        let mut authority = self
+            .flags
+            .has_keys()
+            .then(keys::new_authority)
+            .transpose()?;
         let mut directory = |name: &str, group| {
             let mut files = Vec::new();
-            if self.flags.has_keys() {
-                files.push(keys::new_file(name, group, &mut trusted)?);
+            if let Some(authority) = &mut authority {
+                files.push(keys::signed_file(name, group, authority)?);
+                files.push(NewFile::private(TRUSTED, authority.trust_line() + "\n"));
             }
             let name = name.to_owned();
             Ok::<_, NodeError>(Directory { name, files })
@@ -131,16 +139,15 @@ impl Production<'_> {
         backup.add(BACKUP_FILE, self.backup_settings()?);
         let mut client = directory("client", "clients")?;
         client.add(SCRIPT, self.script("client", false));
-        let mut admin = directory("admin", "clients")?;
-        admin.add(SCRIPT, self.script("admin", credentials.is_some()));
+        let mut admin = directory(ADMIN, "clients")?;
+        admin.add(SCRIPT, self.script(ADMIN, credentials.is_some()));
         if let Some(credentials) = credentials {
             admin.add("credentials", credentials);
         }
-        all.extend([backup, client, admin]);
-        if self.flags.has_keys() {
-            all.iter_mut()
-                .for_each(|it| it.add("trusted", trusted.clone()));
+        if let Some(authority) = authority {
+            admin.add(AUTHORITY_FILE, authority.file_text().0);
         }
+        all.extend([backup, client, admin]);
         Ok(all)
     }
 
@@ -204,6 +211,11 @@ impl Production<'_> {
         };
         let settings = node.member_settings(id, &driver, &self.flags.data_path_line());
         let settings = settings.replacen('\n', &format!("\n{}", id_line()), 1);
+        let settings = if self.flags.example {
+            with_example(&settings)
+        } else {
+            settings
+        };
         Ok(settings + self.flags.tuning_section() + &self.flags.encryption_section(&name))
     }
 
@@ -223,9 +235,7 @@ impl Production<'_> {
             Some(program) => format!("PROGRAM={program}"),
             None => "#PROGRAM=/usr/local/bin/my-service".to_owned(),
         };
-        format!(
-            "# The program that taranis.service runs, in place of the example auction.\n{line}\n"
-        )
+        format!("# The program that taranis.service runs, in place of `taranis` itself.\n{line}\n")
     }
 
     /// Returns a script that finds its files wherever its directory is copied to. It sets the
@@ -239,19 +249,22 @@ impl Production<'_> {
             ),
             false => String::new(),
         };
+        let peers = match name {
+            ADMIN => "export TARANIS_ENCRYPTION_PEERS=members",
+            _ => CLIENT_PEERS,
+        };
         let encryption = match self.flags.has_keys() {
             true => format!(
-                "export TARANIS_ENCRYPTION=require TARANIS_ENCRYPTION_PEERS=members\n\
+                "export TARANIS_ENCRYPTION=require\n{peers}\n\
                  export TARANIS_ENCRYPTION_KEY=\"$dir/{name}.key\" \
                  TARANIS_ENCRYPTION_TRUSTED=\"$dir/trusted\""
             ),
             false => "export TARANIS_ENCRYPTION=off".to_owned(),
         };
         // The driver that it names may be that of another cluster's member.
-        let driver = if name == "admin" {
-            "unset AERON_DIR\n"
-        } else {
-            ""
+        let driver = match name {
+            ADMIN => format!("unset AERON_DIR\n{}", variable_line()),
+            _ => String::new(),
         };
         format!(
             r#"#!/bin/sh
@@ -277,7 +290,7 @@ export AERON_CLUSTER_INGRESS_ENDPOINTS='{endpoints}'
         let suits_unit = in_state_dir && (0..count).all(|id| self.neighbours(id).len() == 1);
         let keys = match self.flags.has_keys() {
             true => {
-                " Each has its own private key.\nKeep a copy of them in a safe place, because a \
+                " Each has its own private key,\nand `admin` has the authority that signs them. Keep a copy of them in a safe place, because a \
                      backup node stores no keys."
             }
             false => "",
@@ -296,9 +309,9 @@ export AERON_CLUSTER_INGRESS_ENDPOINTS='{endpoints}'
             text += "Check the backup:\n  sudo taranis health --aeron-dir /dev/shm/aeron-taranis-backup \
                      --expect backup    # on BACKUP_HOST\n";
         }
-        text + &match self.flags.program {
-            Some(_) => format!("Start a client of your service as `{client} COMMAND`.\n"),
-            None => format!(
+        text + &match self.flags.example {
+            false => format!("Start a client of your service as `{client} COMMAND`.\n"),
+            true => format!(
                 "Send the example auction a bid:\n  {client} taranis request --hex {}\n",
                 crate::cli::commands::messages::EXAMPLE_BID
             ),
@@ -306,7 +319,12 @@ export AERON_CLUSTER_INGRESS_ENDPOINTS='{endpoints}'
     }
 
     fn program(&self) -> &str {
-        self.flags.program.as_deref().unwrap_or("taranis")
+        let unnamed = if self.flags.example {
+            "taranis"
+        } else {
+            "YOUR_PROGRAM"
+        };
+        self.flags.program.as_deref().unwrap_or(unnamed)
     }
 
     fn start_with_units(&self) -> String {

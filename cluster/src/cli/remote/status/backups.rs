@@ -25,6 +25,8 @@ struct Backup {
     reports: bool,
     age_ms: i64,
     free_bytes: Option<i64>,
+    /// The number of keys that its trust file revokes, unless it has not said.
+    revocations: Option<i64>,
 }
 
 /// Describes a disk that is full.
@@ -52,8 +54,15 @@ impl Backups {
             reports: it.backup_id.is_some(),
             age_ms: it.age_ms,
             free_bytes: it.free_bytes,
+            revocations: it.revocations,
         });
         Self(backups.collect())
+    }
+
+    /// Returns the host of each backup that reports its progress, and the number of its revocations.
+    pub(super) fn revocations(&self) -> impl Iterator<Item = (&str, i64)> {
+        let reporting = self.0.iter().filter(|it| it.reports);
+        reporting.map(|it| (&*it.host, it.revocations.unwrap_or(0)))
     }
 
     /// Returns a line for each backup.
@@ -78,6 +87,7 @@ impl Backups {
             .column("lag_bytes", |it| it.lag)
             .column("last_contact_ms", |it| it.age_ms)
             .column("disk_full", |it| it.free_bytes.is_some())
+            .column("revocations", |it| it.revocations)
             .build()
     }
 }

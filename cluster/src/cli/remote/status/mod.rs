@@ -1,6 +1,7 @@
 //! The status of a whole cluster, which is put together from the members' reports.
 
 mod backups;
+mod revocations;
 mod safety;
 
 use taranis_transport::tools::stat::grouped;
@@ -45,6 +46,8 @@ pub struct ClusterStatus {
     is_complete: bool,
     safety: Safety,
     backups: Backups,
+    /// The number of keys that the tool's own trust file revokes.
+    own_revocations: i64,
 }
 
 #[derive(Clone, Debug)]
@@ -71,6 +74,7 @@ struct MemberStatus {
     not_checked: Option<String>,
     phase: Option<Phase>,
     is_disk_full: Option<bool>,
+    revocations: Option<i64>,
     health: Health,
 }
 
@@ -177,6 +181,7 @@ impl ClusterStatus {
                 .all(|it| it.report.is_some() || it.problem.is_some()),
             safety: Safety::of(&sightings),
             backups: Backups::of(&reports),
+            own_revocations: 0,
         }
     }
 
@@ -251,7 +256,11 @@ impl ClusterStatus {
                 table.remove(head);
             }
         }
-        text_of(&table) + &self.omissions() + &self.safety.to_text() + &self.backups.to_text()
+        text_of(&table)
+            + &self.omissions()
+            + &self.safety.to_text()
+            + &self.backups.to_text()
+            + &self.missing_revocations()
     }
 
     fn table_for_people(&self) -> Table {
@@ -362,6 +371,10 @@ impl ClusterStatus {
             .column("disk_full", |it| it.is_disk_full)
             .column("backups", |_| Cell::Rows(self.backups.to_table()))
             .column("not_checked", |it| it.not_checked.as_deref())
+            .column("revocations", |it| it.revocations)
+            .column("missing_revocations", |it| {
+                Some(self.newest_revocations() - it.revocations?)
+            })
             .build()
     }
 }
@@ -461,6 +474,7 @@ impl MemberStatus {
             compared_position: report.and_then(|it| it.compared_position),
             phase: report.map(Report::phase),
             is_disk_full: report.map(|it| it.free_bytes.is_some()),
+            revocations: report.map(|it| it.revocations),
             health,
         }
     }

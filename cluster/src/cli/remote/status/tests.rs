@@ -43,6 +43,7 @@ fn report<'a>(member_id: i32, election: Code, peers: &'a [Peer<'a>]) -> Report<'
         limit_problem: 0,
         refuses_recordings: false,
         has_all_counters: false,
+        revocations: 0,
         timer_problem: 0,
         member_problem: 0,
         history_problem: 0,
@@ -429,6 +430,7 @@ fn each_backup_has_one_line_from_its_latest_query() {
         backup_id,
         lag: backup_id.map(|_| age_ms),
         free_bytes,
+        revocations: None,
         host,
     };
     let lists = [

@@ -44,6 +44,10 @@ impl BackupState {
         self.progress.map(|it| it.backup_id)
     }
 
+    pub(super) fn revocations(&self) -> Option<i64> {
+        self.progress?.revocations
+    }
+
     fn position(&self) -> Option<i64> {
         self.progress?.log_position
     }
@@ -131,6 +135,7 @@ impl Backup {
             backup_id: state.id(),
             lag: state.position().map(|it| goal.saturating_sub(it).max(0)),
             free_bytes: state.progress.and_then(|it| it.free_bytes),
+            revocations: state.revocations(),
             host: &self.host,
         }
     }
@@ -157,6 +162,7 @@ impl Backup {
             backup_id,
             log_position: (position != -1).then_some(position),
             free_bytes: None,
+            revocations: None,
         });
         Some(Self {
             host: words.next()?.to_owned(),
@@ -179,6 +185,7 @@ mod tests {
             backup_id,
             log_position: Some(64),
             free_bytes: None,
+            revocations: None,
         });
         let state = BackupState {
             progress,

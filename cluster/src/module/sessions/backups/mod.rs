@@ -172,7 +172,7 @@ impl NodeRequests {
         authentication: &mut Authentication,
         messenger: &mut Messenger,
         time: Time,
-        answer: impl Fn(i64, i64) -> Vec<u8>,
+        answer: impl Fn(i64, i64, bool) -> Vec<u8>,
     ) -> usize {
         let (before, notifications) = (self.backups.len(), &mut self.notifications);
         self.backups.retain_mut(|backup| {
@@ -200,7 +200,7 @@ impl BackupSession {
         authentication: &mut Authentication,
         messenger: &mut Messenger,
         time: Time,
-        answer: &impl Fn(i64, i64) -> Vec<u8>,
+        answer: &impl Fn(i64, i64, bool) -> Vec<u8>,
     ) -> bool {
         let request = &mut self.request;
         let timeout_ns = messenger.settings().session_timeout.0;
@@ -248,11 +248,15 @@ fn serve(
     request: &ConnectRequest,
     request_kind: &RequestKind,
     notifications: &mut Option<Vec<Notification>>,
-    answer: &impl Fn(i64, i64) -> Vec<u8>,
+    answer: &impl Fn(i64, i64, bool) -> Vec<u8>,
 ) -> Result<bool, String> {
     let (egress, correlation_id) = (&request.egress, request.correlation_id);
     match request_kind {
-        RequestKind::Backup { up_to, .. } => Ok(egress.send_bytes(&answer(correlation_id, *up_to))),
+        RequestKind::Backup { up_to, state } => Ok(egress.send_bytes(&answer(
+            correlation_id,
+            *up_to,
+            state.revocations().is_some(),
+        ))),
         RequestKind::Heartbeat => Ok(egress.send(&HeartbeatResponse { correlation_id })),
         RequestKind::StandbySnapshot(parts) => {
             let waiting = notifications.as_mut();

@@ -35,7 +35,11 @@ fn taken(parts: &[StandbySnapshotEntry<'_>], encoded_credentials: &[u8]) -> Node
 fn ask(world: &mut World, question: NodeRequest) {
     world.sessions.on_node_request(question, world.time);
     world.until("it is served", |world| {
-        (world.sessions.answer_backups(world.time, |_, _| Vec::new()) == 1).then_some(())
+        (world
+            .sessions
+            .answer_backups(world.time, |_, _, _| Vec::new())
+            == 1)
+            .then_some(())
     });
 }
 

@@ -70,7 +70,11 @@ pub fn unused_variables(names: Vec<String>) -> Result<Vec<UnusedVariable>, NodeE
     let known: Vec<_> = rows()
         .filter_map(|row| row.env)
         .chain(TWO_NAMES.map(|names| names.0))
-        .chain([crate::admin::CREDENTIALS_VARIABLE])
+        .chain([
+            crate::admin::CREDENTIALS_VARIABLE,
+            crate::admin::DEPLOYMENT_VARIABLE,
+            crate::client::ENDPOINTS_VARIABLE,
+        ])
         .collect();
     let is_ours = |name: &String| name.starts_with("AERON_") || name.starts_with("TARANIS_");
     let unused = names

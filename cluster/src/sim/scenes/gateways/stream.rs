@@ -161,6 +161,18 @@ fn a_cluster_that_is_restored_from_a_backup_has_the_whole_stream() {
 }
 
 #[test]
+fn a_backup_that_loses_power_keeps_the_output_before_its_snapshot() {
+    let mut exchange = Exchange::traded(200, LONGEST);
+    exchange.back_up();
+    exchange.stage.cut_power(BACKUP);
+    exchange.stage.kill_each(ALL);
+    (0..3).for_each(|member| exchange.stage.copy_disk(BACKUP, member));
+    exchange.stage.start_all();
+    exchange.gateway.command(Command::Resume);
+    exchange.assert_whole_everywhere();
+}
+
+#[test]
 fn a_cursor_of_another_history_is_refused_wherever_it_points() {
     let mut exchange = Exchange::start(|_| {});
     let archived = exchange.trade(20, 0).cursor;

@@ -117,7 +117,7 @@ fn members_that_have_all_lost_their_disks_found_a_cluster_only_once_the_named_fi
     ALL.into_iter().for_each(|at| stage.replace_disk(at));
     assert_founds_nothing(&mut stage);
     let record = record_place(&stage.settings(0)).unwrap().path;
-    assert!(messages.count(None, &format!("delete {}", record.display())) > 0);
+    assert!(messages.count(None, &format!("as {} shows", record.display())) > 0);
     assert_eq!(messages.count(None, "founds a new cluster unless"), 1);
 
     stage.remove_file(0, &record);
@@ -303,7 +303,9 @@ fn forced(seed: u64, configured: &[usize]) -> RosterStage {
     stage.call(5);
     stage.settle(&ALL, &[]);
     stage.kill_each(ALL);
-    stage.run_offline(0, &Edit::Force(member(0), Incarnation::drawn(0xf0ce)));
+    let incarnation = Incarnation::drawn(0xf0ce);
+    let roster = Roster::founded(member(0), incarnation, [].iter());
+    stage.run_offline(0, &Edit::Force(roster, incarnation));
     stage.edit_record(0, |it| it.ownership.origin = None);
     stage.configured = configured.to_vec();
     stage.start(0);

@@ -8,7 +8,7 @@ use std::{
 
 use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, read_at_most};
 
-use super::file::InstalledFile;
+use super::file::{Change, InstalledFile};
 use crate::{
     cli::{
         client::refused,
@@ -18,9 +18,10 @@ use crate::{
             member_files::{quoted, system},
         },
     },
+    module::membership::settings::Mode,
     node::{
-        NodeError, NodeSettings, ProcessRole,
-        checks::{check_machine, finding::Status, own_node::OwnNode},
+        Member, NodeError, NodeSettings, ProcessRole, ServiceChoice,
+        checks::{check_machine, finding::Status, listeners::own_member, own_node::OwnNode},
         settings::config_dir::{BACKUP_FILE, NODE_FILE, settings_file},
     },
 };
@@ -33,7 +34,7 @@ pub(super) struct NodeDirectory {
 }
 
 enum Node {
-    /// A member without a program runs the example auction.
+    /// A member without a program runs `taranis node`.
     Member {
         id: i32,
         program: Option<PathBuf>,
@@ -115,13 +116,29 @@ impl NodeDirectory {
         Ok(lines)
     }
 
+    /// Returns whether any of the files changes in a way that a running node does not follow.
+    pub(super) fn needs_restart(&self, files: &[InstalledFile]) -> Result<bool, NodeError> {
+        let has_roster = self.settings.membership.mode == Mode::Roster;
+        let own = own_member(&self.settings)
+            .filter(|_| has_roster)
+            .map(Member::show);
+        let mut changed = Vec::new();
+        for file in files {
+            changed.extend((file.change()? != Change::None).then_some(file));
+        }
+        Ok(changed.iter().any(|it| it.needs_restart(own.as_deref())))
+    }
+
     pub(super) fn describe(&self) -> String {
         match &self.node {
             Node::Member {
                 id,
                 program: Some(path),
             } => format!("member {id} with {}", quoted(path)),
-            Node::Member { id, program: None } => format!("member {id} with the example auction"),
+            Node::Member { id, .. } if self.service() == ServiceChoice::Auction => {
+                format!("member {id} with the example auction")
+            }
+            Node::Member { id, .. } => format!("member {id}"),
             Node::Backup => "the backup".to_owned(),
         }
     }
@@ -148,6 +165,10 @@ impl NodeDirectory {
         Ok(files)
     }
 
+    const fn service(&self) -> ServiceChoice {
+        self.settings.cluster.components.service
+    }
+
     fn program_file(&self, source: Option<&Path>) -> Result<Option<InstalledFile>, NodeError> {
         let Node::Member { program, .. } = &self.node else {
             return Ok(None);
@@ -161,10 +182,12 @@ impl NodeDirectory {
                 quoted(path)
             ))),
             (None, Some(source)) => Err(refused(format!(
-                "--program {}: {named_in} names no program, so the member would run the example \
-                 auction; expected a line such as PROGRAM=/usr/local/bin/my-service there, on every \
-                 member",
+                "--program {}: {named_in} names no program; expected a directory from `init-config --program PATH`",
                 quoted(source)
+            ))),
+            (None, None) if self.service() == ServiceChoice::Own => Err(refused(format!(
+                "{named_in} names no program, so the member would have no service; expected a directory from \
+                 `init-config` with --program PATH or --example"
             ))),
             (_, None) => Ok(None),
         }

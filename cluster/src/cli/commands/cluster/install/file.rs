@@ -8,6 +8,7 @@ use std::{
 };
 
 use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, decode, read_at_most, read_text};
+use taranis_transport::driver::encryption::Trust;
 use tempfile::NamedTempFile;
 use zeroize::Zeroizing;
 
@@ -16,10 +17,14 @@ use crate::{
         client::refused,
         commands::{
             cluster::new_directories::entry,
+            deployment::{TRUSTED, member_list::MemberList},
             member_files::{quoted, system},
         },
     },
-    node::{NodeError, settings::config_dir::PACKAGED_SETTINGS},
+    node::{
+        NodeError,
+        settings::config_dir::{BACKUP_FILE, NODE_FILE, PACKAGED_SETTINGS},
+    },
 };
 
 /// The length of the largest program, which may have debug information.
@@ -98,10 +103,29 @@ impl InstalledFile {
         }
     }
 
+    /// Refuses a trust file that revokes fewer keys than the installed one, because it is an outdated copy.
+    pub(super) fn check_revocations(&self) -> Result<(), NodeError> {
+        let (Ok(old), Ok(new)) = (read_text(&self.path), decode(&self.content)) else {
+            return Ok(());
+        };
+        let is_authority = |line: &&str| line.starts_with("@authority");
+        let is_same_cluster = old.lines().filter(is_authority).any(|it| new.contains(it));
+        let count = |text: &str| Trust::parse(text.as_bytes()).map_or(0, |it| it.revocations());
+        if !self.path.ends_with(TRUSTED) || !is_same_cluster || count(&new) >= count(&old) {
+            return Ok(());
+        }
+        Err(refused(format!(
+            "nothing was installed, because {} revokes {} keys, and the new one only {}; expected a current copy of the directory",
+            quoted(&self.path),
+            count(&old),
+            count(&new)
+        )))
+    }
+
     /// Returns the path. For a trust file, it adds the keys that change, because an outdated copy would lock a
     /// new member out or admit a revoked key.
     pub(super) fn describe_change(&self) -> String {
-        let is_trust_file = self.path.ends_with("trusted");
+        let is_trust_file = self.path.ends_with(TRUSTED);
         let Some(Ok(old)) = is_trust_file.then(|| read_text(&self.path)) else {
             return quoted(&self.path);
         };
@@ -119,6 +143,28 @@ impl InstalledFile {
             }
         }
         text
+    }
+
+    /// Returns whether a running node needs a restart for this content. It reads its keys again by itself, and
+    /// learns the other members from its cluster.
+    pub(super) fn needs_restart(&self, own_entry: Option<&str>) -> bool {
+        if self.path.ends_with(TRUSTED) || self.path.extension().is_some_and(|it| it == "key") {
+            return false;
+        }
+        let (list, own) = match own_entry {
+            Some(own) if self.path.ends_with(NODE_FILE) => (MemberList::Entries, own),
+            None if self.path.ends_with(BACKUP_FILE) => (MemberList::Consensus, ""),
+            _ => return true,
+        };
+        let (Ok(old), Ok(new)) = (read_text(&self.path), decode(&self.content)) else {
+            return true;
+        };
+        let mut entries = list.value(&old).unwrap_or_default().split(['|', ' ']);
+        let has_moved = !own.is_empty() && !entries.any(|it| it == own);
+        has_moved
+            || list
+                .replace(&old, "")
+                .is_none_or(|rest| list.replace(&new, "") != Some(rest))
     }
 
     /// Writes the file beside its path. Unchanged content is written too, which corrects its owner and mode.

@@ -42,8 +42,8 @@ pub(super) struct Install {
     /// ignores it.
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Replace installed files that differ, keep them as NAME.old, and restart the unit. The command
-    /// succeeds once the member serves again. Do this on one member at a time.
+    /// Replace installed files that differ, keep them as NAME.old, and restart the unit unless only
+    /// keys or the other members have changed. The command succeeds once the member serves again. Do this on one member at a time.
     #[arg(long)]
     replace: bool,
     /// Only install the files, for example before a restore.
@@ -80,8 +80,21 @@ impl Install {
                 quoted(&self.dir)
             )));
         }
-        let note = || if is_running { pending.note() } else { Ok(()) };
+        let needs_restart = directory.needs_restart(&files)?;
+        let note = || {
+            if is_running && needs_restart {
+                pending.note()
+            } else {
+                Ok(())
+            }
+        };
         let has_changed = self.copy(&files, unit::user()?, is_running, note)? || is_outdated;
+        if is_running && has_changed && !needs_restart && !is_outdated {
+            CLI.print(&format!(
+                "The unit runs {node}, which needs no restart for these files.\n"
+            ))?;
+            return Ok(ExitCode::SUCCESS);
+        }
         if self.no_start {
             let step = match is_running {
                 true if !has_changed => "It runs, and nothing has changed".to_owned(),
@@ -122,6 +135,9 @@ impl Install {
         is_running: bool,
         before_change: impl FnOnce() -> Result<(), NodeError>,
     ) -> Result<bool, NodeError> {
+        files
+            .iter()
+            .try_for_each(InstalledFile::check_revocations)?;
         let changes = files.iter().map(|file| Ok((file, file.change()?)));
         let changes = changes.collect::<Result<Vec<_>, NodeError>>()?;
         let conflicts = changes.iter().filter(|(_, change)| match change {
@@ -153,7 +169,7 @@ impl Install {
 
     fn refusal(&self, conflicts: &[String], is_running: bool) -> NodeError {
         let restart = match is_running && !self.no_start {
-            true => ", which also restarts the running node",
+            true => ", which restarts the running node if it needs that",
             false => "",
         };
         refused(format!(

@@ -7,6 +7,8 @@
 //!
 //! The result has the form of a backup's directories, on which any member can start.
 
+pub(crate) mod in_place;
+
 use std::{
     fs::{self, OpenOptions},
     io,
@@ -37,14 +39,15 @@ use crate::{
         output::Table,
     },
     archive_ops::deletion::{Deletion, Reason},
+    backup::known_members,
     consensus::{
         codecs::ClusterTimeUnit,
         identity::{Claim, Identity},
     },
     node::{
-        NodeError, NodeSettings, archive_client,
+        Member, NodeError, NodeSettings, archive_client,
         checks::file_systems::{existing, has_files},
-        stopped_member::draw,
+        stopped_member::{draw, former_voters},
     },
     replay::recorded::{Event, EventKind, RecordedLog, ReplayError, snapshot::time_unit_of},
     service::mark_name,
@@ -69,6 +72,8 @@ pub enum RestorePoint {
     Position(i64),
     /// With the last entry whose cluster time is at most this one.
     Time(i64),
+    /// With the last entry, even if that is not known to be committed.
+    End,
 }
 
 impl RestorePoint {
@@ -76,6 +81,7 @@ impl RestorePoint {
         match self {
             Self::Position(last) => position <= last,
             Self::Time(last) => time <= last,
+            Self::End => true,
         }
     }
 }
@@ -84,8 +90,9 @@ impl RestorePoint {
 #[derive(Debug)]
 pub struct Restore<'a> {
     settings: &'a NodeSettings,
-    into: &'a Path,
     cut: Cut,
+    /// The voters of the source's cluster, if it knows them.
+    voters: Vec<Member>,
     /// The unit of the cluster time, unless the record that names it is damaged.
     unit: Option<ClusterTimeUnit>,
     /// The entries of `recording.log` that remain, and the recordings that only the others name.
@@ -117,17 +124,12 @@ impl<'a> Restore<'a> {
     /// Finds the last entry to keep in the directories that `settings` names.
     ///
     /// # Errors
-    /// Fails if that entry is not known to be committed, if what leads to it is purged or damaged, or
-    /// if `into` holds anything.
-    pub fn plan(
-        settings: &'a NodeSettings,
-        point: RestorePoint,
-        into: &'a Path,
-    ) -> Result<Self, NodeError> {
+    /// Fails if that entry is not known to be committed, if what leads to it is purged or damaged.
+    pub fn plan(settings: &'a NodeSettings, point: RestorePoint) -> Result<Self, NodeError> {
         let (cluster_dir, archive_dir) =
             (&settings.cluster.context.dir, &settings.archive.storage.dir);
         // This refuses directories of different clusters or members.
-        Found::read(&OsDisk, Directories::both(cluster_dir, archive_dir))
+        let found = Found::read(&OsDisk, Directories::both(cluster_dir, archive_dir))
             .map_err(OperatorError::from)?;
         let log = RecordedLog::open(cluster_dir, archive_dir)?;
         let mut entries = entries_in(cluster_dir)?;
@@ -144,15 +146,14 @@ impl<'a> Restore<'a> {
         };
         let cut = Cut::find(&log, snapshot.unwrap_or_default(), point)?;
         let dropped_recordings = offline_edits::end_at(&mut entries, cut.end);
-        let this = Self {
+        Ok(Self {
             settings,
-            into,
             cut,
+            voters: former_voters(&found.record, cluster_dir),
             unit: time_unit_of(&log).ok(),
             entries,
             dropped_recordings,
-        };
-        this.check_target().map(|()| this)
+        })
     }
 
     /// Describes what the restore drops, in several lines.
@@ -199,7 +200,7 @@ impl<'a> Restore<'a> {
              \x20 snapshots          {snapshots}\n\
              \x20 the output that those entries have published, and all checkpoints\n\
              {packed}\
-             Clients may have had answers to the dropped entries.\n"
+             Clients may have had answers to the dropped entries, and to any that this log lacks.\n"
         )
     }
 
@@ -220,13 +221,14 @@ impl<'a> Restore<'a> {
     /// # Errors
     /// Fails if a file cannot be copied, or if the copy does not end at the chosen entry. The
     /// directories get those names only after that check.
-    pub fn write(&self) -> Result<String, NodeError> {
-        let into = self.into;
+    pub fn write(&self, into: &Path) -> Result<String, NodeError> {
         let draft = into.join("incomplete");
-        let is_missing = |it: &&Path| !it.as_os_str().is_empty() && !it.exists();
-        let new_directories: Vec<_> = into.ancestors().take_while(is_missing).collect();
-        let written = self.write_draft(&draft).and_then(|()| {
-            let (archive, cluster) = (draft.join("archive"), draft.join("cluster"));
+        let new_directories: Vec<_> = into
+            .ancestors()
+            .take_while(|it| in_place::is_missing(it))
+            .collect();
+        let (archive, cluster) = (draft.join("archive"), draft.join("cluster"));
+        let written = self.write_draft(&cluster, &archive).and_then(|()| {
             give_to_owner_of(&self.settings.archive.storage.dir, &with_files(archive)?)?;
             give_to_owner_of(&self.settings.cluster.context.dir, &with_files(cluster)?)?;
             // A node refuses an archive without its cluster directory, so that comes last.
@@ -242,8 +244,8 @@ impl<'a> Restore<'a> {
         written.map(|()| format!("{} has the directories of a new cluster", into.display()))
     }
 
-    fn check_target(&self) -> Result<(), NodeError> {
-        let into = self.into;
+    /// Checks that `into` is a new directory outside the source.
+    pub(crate) fn check_target(&self, into: &Path) -> Result<(), NodeError> {
         let sources = [
             &self.settings.cluster.context.dir,
             &self.settings.archive.storage.dir,
@@ -260,18 +262,20 @@ impl<'a> Restore<'a> {
         Err(refused(format!("{into} {fault}; expected a new directory")))
     }
 
-    fn write_draft(&self, draft: &Path) -> Result<(), NodeError> {
-        let (cluster_dir, archive_dir) = (draft.join("cluster"), draft.join("archive"));
-        for dir in [&cluster_dir, &archive_dir] {
+    fn write_draft(&self, cluster_dir: &Path, archive_dir: &Path) -> Result<(), NodeError> {
+        for dir in [cluster_dir, archive_dir] {
             OsDisk.create_directory(dir).map_err(of_file(dir))?;
         }
-        copy_archive(&self.settings.archive.storage.dir, &archive_dir)?;
-        self.remove_later(&archive_dir)?;
+        copy_archive(&self.settings.archive.storage.dir, archive_dir)?;
+        self.remove_later(archive_dir)?;
         let file = image(&self.entries);
         let mut files = vec![
             (copy::FILE_NAME.to_owned(), copy::encode(&file)),
             (FILE_NAME.to_owned(), file),
         ];
+        if !self.voters.is_empty() {
+            files.push(known_members::file_of(&self.voters));
+        }
         // This mark file keeps the example service off the restored log too.
         let mark = mark_at(&self.settings.cluster.context.dir, &mark_name(0))?;
         files.extend(mark.and_then(|it| Some((mark_name(0) + ".dat", without_history(&it)?))));
@@ -284,10 +288,10 @@ impl<'a> Restore<'a> {
         record.ownership.claim = Claim::Confirmed(Identity::drawn(random));
         (record.ownership.owner, record.ownership.archive_generation) = (Some(BACKUP), Some(0));
         // The copy of the archive may have the identity file of an earlier format, which this replaces.
-        Found::read(&OsDisk, Directories::both(&cluster_dir, &archive_dir))
+        Found::read(&OsDisk, Directories::both(cluster_dir, archive_dir))
             .and_then(|found| found.write(&mut OsDisk, record, random))
             .map_err(OperatorError::from)?;
-        let restored = RecordedLog::open(&cluster_dir, &archive_dir)?;
+        let restored = RecordedLog::open(cluster_dir, archive_dir)?;
         match restored.verify()? {
             end if end == self.cut.end => Ok(()),
             end => Err(refused(format!(
@@ -374,9 +378,10 @@ impl Cut {
         cut.snapshots = log.snapshots().iter().filter(|it| **it > cut.end).count() as i64;
         let (end, committed) = (cut.end, log.committed());
         let fault = match &cut.first_dropped {
+            None if matches!(point, RestorePoint::End) => return Ok(cut),
             None if point.keeps(end + 1, i64::MIN) => format!(
                 "this log ends at position {end}, before the chosen point; expected an earlier point. \
-                 Another member may have more. To keep the whole log, use --to {end}"
+                 Another member may have more. To keep the whole log, name no point"
             ),
             Some(first) if end == 0 && log.snapshot().is_none() => format!(
                 "the log has no entry before that point; its first has the position {} and the \
