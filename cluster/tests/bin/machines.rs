@@ -35,7 +35,7 @@ chmod +x bin/systemctl
 settings() {
   printf 'process.threading_mode = "SHARED"\narchive.dir = "archive"\narchive.segment_file_length = "1m"\n'
   printf 'cluster.dir = "cluster"\ncluster.log_channel = "aeron:udp?term-length=1m"\n'
-  printf 'cluster.members = "%s"\n' "$1"
+  printf 'cluster.service = "auction"\ncluster.members = "%s"\n' "$1"
 }
 settings "$MEMBERS" > node-0/node.toml
 await() { until "$@" > /dev/null 2>&1; do sleep 0.02; done; }

@@ -23,7 +23,7 @@ use crate::{
         client::refused,
         commands::{
             CLI,
-            deployment::{DeploymentFlag, Revocation},
+            deployment::{Deployment, DeploymentFlag, Revocation},
             json,
             member_files::{NewFile, quoted},
             stat::{DriverDirFlag, confirmed_sample, status_of},
@@ -159,6 +159,7 @@ impl New {
                 ));
             }
         };
+        let mut key = generate(name, groups.unwrap_or_default())?;
         let what = out.display().to_string();
         let exists = || {
             refused(format!(
@@ -168,10 +169,9 @@ impl New {
         if out.symlink_metadata().is_ok() {
             return Err(exists());
         }
-        let key = match deployment.filter(|it| it.has_authority()) {
-            Some(deployment) => deployment.issue(name, groups.unwrap_or_default())?,
-            None => generate(name, groups.unwrap_or_default())?,
-        };
+        if let Some(deployment) = deployment.filter(Deployment::has_authority) {
+            key = deployment.sign(key)?;
+        }
         let created = OsSecrets::new().create_private(out, key.file_text().as_bytes());
         created.map_err(|cause| match cause.kind() {
             io::ErrorKind::AlreadyExists => exists(),

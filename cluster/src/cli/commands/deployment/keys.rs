@@ -75,8 +75,12 @@ impl Deployment {
 
     /// Returns a new key that the authority has signed.
     pub(crate) fn issue(&self, name: &str, groups: &str) -> Result<PrivateKey, NodeError> {
+        self.sign(keys::generate(name, groups)?)
+    }
+
+    pub(crate) fn sign(&self, mut key: PrivateKey) -> Result<PrivateKey, NodeError> {
         let _lock = self.lock()?;
-        let (mut authority, mut key) = (self.authority()?, keys::generate(name, groups)?);
+        let mut authority = self.authority()?;
         authority.sign(&mut key).map_err(key_error)?;
         replace(&self.authority_path(), &authority.file_text().0)?;
         Ok(key)
