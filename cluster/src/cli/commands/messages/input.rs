@@ -3,11 +3,13 @@
 use std::{
     ffi::OsString,
     io::{self, BufRead, Read as _},
-    mem,
+    iter,
     os::unix::ffi::OsStrExt as _,
     sync::mpsc::{self, Receiver, TryRecvError},
     thread, vec,
 };
+
+use taranis_runtime::io::whole_file;
 
 use super::Format;
 use crate::{
@@ -16,7 +18,8 @@ use crate::{
 };
 
 /// The longest input for one message: Aeron's maximum of 16 MiB, in spaced hexadecimal digits.
-const INPUT_MAX: u64 = 3 * (16 << 20);
+const INPUT_MAX: usize = 3 * (16 << 20);
+const TOO_LONG: &str = "it is too long; no Aeron message has more than 16 MiB";
 /// The number of messages that are read ahead.
 const READ_AHEAD: usize = 256;
 
@@ -24,13 +27,6 @@ const READ_AHEAD: usize = 256;
 pub(super) enum Input {
     Arguments(vec::IntoIter<Vec<u8>>),
     Reader(Receiver<Result<Vec<u8>, String>>),
-}
-
-/// What a carriage return means in the lines of standard input. It always ends a line of hexadecimal digits.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cr {
-    EndsLine,
-    IsData,
 }
 
 /// The result of polling an `Input`.
@@ -42,7 +38,7 @@ pub(super) enum Next {
 
 impl Input {
     /// Returns the messages in `arguments`, or those of standard input if there are none.
-    pub(super) fn open(arguments: &[OsString], format: Format, cr: Cr) -> Result<Self, NodeError> {
+    pub(super) fn open(arguments: &[OsString], format: Format) -> Result<Self, NodeError> {
         if !arguments.is_empty() {
             let messages = (1..).zip(arguments).map(|(number, argument)| {
                 decode(argument.as_bytes().to_vec(), format)
@@ -54,12 +50,8 @@ impl Input {
         let (sender, receiver) = mpsc::sync_channel(READ_AHEAD);
         let reader = thread::Builder::new().name("input".to_owned());
         let started = reader.spawn(move || {
-            let (mut input, mut is_after_cr) = (io::stdin().lock(), false);
-            for number in 1_u64.. {
-                let Some(read) = read(&mut input, format, cr, &mut is_after_cr).transpose() else {
-                    return;
-                };
-                let is_last = format.raw || read.is_err();
+            for (number, read) in (1_u64..).zip(messages(io::stdin().lock(), format)) {
+                let is_last = read.is_err();
                 let read = read.map_err(|fault| format!("message {number}: {fault}"));
                 if sender.send(read).is_err() || is_last {
                     return;
@@ -83,50 +75,33 @@ impl Input {
     }
 }
 
-/// Reads one message. Returns `None` after the last line.
-fn read(
-    input: &mut impl BufRead,
+/// Returns the messages of a stream. Its lines are text, and are decoded as those of a file are.
+fn messages(
+    input: impl BufRead + 'static,
     format: Format,
-    cr: Cr,
-    is_after_cr: &mut bool,
-) -> Result<Option<Vec<u8>>, String> {
-    let (mut bytes, mut limited) = (Vec::new(), input.take(INPUT_MAX));
-    let count = if format.raw {
-        limited.read_to_end(&mut bytes)
-    } else if format.hex || cr == Cr::EndsLine {
-        read_any_line(&mut limited, &mut bytes, is_after_cr)
-    } else {
-        limited.read_until(b'\n', &mut bytes)
-    };
-    let count = count.map_err(|error| error.to_string())?;
-    if limited.limit() == 0 {
-        return Err("it is too long; no Aeron message has more than 16 MiB".to_owned());
-    }
+) -> Box<dyn Iterator<Item = Result<Vec<u8>, String>>> {
     if format.raw {
-        return Ok(Some(bytes));
+        return Box::new(iter::once(read_whole(input)));
     }
-    bytes.pop_if(|last| *last == b'\n');
-    (count > 0).then(|| decode(bytes, format)).transpose()
+    let lines = whole_file::lines(input, INPUT_MAX);
+    Box::new(lines.map(move |line| match line {
+        Ok(line) => decode(line.into_bytes(), format),
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(TOO_LONG.to_owned()),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData && !format.hex => {
+            Err(format!("{error}, or send bytes with --hex or --raw"))
+        }
+        Err(error) => Err(error.to_string()),
+    }))
 }
 
-/// Like `read_until` for LF, but CR and CR LF count as LF. It does not wait for the byte after a CR.
-fn read_any_line(
-    input: impl BufRead,
-    line: &mut Vec<u8>,
-    is_after_cr: &mut bool,
-) -> io::Result<usize> {
-    for byte in input.bytes() {
-        let byte = byte?;
-        match (mem::replace(is_after_cr, byte == b'\r'), byte) {
-            (true, b'\n') => {}
-            (_, b'\n' | b'\r') => {
-                line.push(b'\n');
-                break;
-            }
-            _ => line.push(byte),
-        }
-    }
-    Ok(line.len())
+fn read_whole(input: impl BufRead) -> Result<Vec<u8>, String> {
+    let (mut bytes, mut limited) = (Vec::new(), input.take(INPUT_MAX as u64));
+    limited
+        .read_to_end(&mut bytes)
+        .map_err(|error| error.to_string())?;
+    (limited.limit() > 0)
+        .then_some(bytes)
+        .ok_or_else(|| TOO_LONG.to_owned())
 }
 
 fn decode(text: Vec<u8>, format: Format) -> Result<Vec<u8>, String> {
@@ -141,23 +116,30 @@ fn decode(text: Vec<u8>, format: Format) -> Result<Vec<u8>, String> {
 mod tests {
     use super::*;
 
-    fn messages(text: &str, hex: bool, cr: Cr) -> Vec<Vec<u8>> {
-        let (mut input, mut is_after_cr) = (text.as_bytes(), false);
-        let format = Format { hex, raw: false };
-        std::iter::from_fn(|| read(&mut input, format, cr, &mut is_after_cr).unwrap()).collect()
+    fn read(input: &[u8], hex: bool, raw: bool) -> Result<Vec<Vec<u8>>, String> {
+        messages(io::Cursor::new(input.to_vec()), Format { hex, raw }).collect()
     }
 
     #[test]
-    fn every_line_ending_gives_the_same_requests_and_published_lines_keep_their_cr() {
+    fn every_line_ending_and_every_encoding_with_a_mark_gives_the_same_messages() {
         for end in ["\n", "\r\n", "\r"] {
-            for text in ["61\n\n62\n", "61\n\n62"].map(|it| it.replace('\n', end)) {
-                assert_eq!(
-                    messages(&text, false, Cr::EndsLine),
-                    [&b"61"[..], b"", b"62"]
-                );
-                assert_eq!(messages(&text, true, Cr::IsData), [&b"a"[..], b"", b"b"]);
+            for plain in ["61\n\n62\n", "61\n\n62"].map(|it| it.replace('\n', end)) {
+                let marked = format!("\u{feff}{plain}");
+                let wide: Vec<_> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+                for input in [plain.as_bytes(), marked.as_bytes(), &wide] {
+                    assert_eq!(read(input, false, false).unwrap(), [&b"61"[..], b"", b"62"]);
+                    assert_eq!(read(input, true, false).unwrap(), [&b"a"[..], b"", b"b"]);
+                    assert_eq!(read(input, false, true).unwrap(), [input]);
+                }
             }
         }
-        assert_eq!(messages("a\rb\r\n", false, Cr::IsData), [b"a\rb\r"]);
+    }
+
+    #[test]
+    fn a_line_that_is_no_text_is_refused_with_the_flags_for_bytes() {
+        assert_eq!(
+            read(b"a\ncaf\xE9\n", false, false).unwrap_err(),
+            "line 2 is not UTF-8; save the file as UTF-8, or send bytes with --hex or --raw"
+        );
     }
 }

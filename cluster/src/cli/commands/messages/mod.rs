@@ -57,7 +57,7 @@ impl Hint {
 }
 
 /// The flags that say how messages are written in the input and the output. By default, each is a
-/// line.
+/// line of text.
 #[derive(Clone, Copy, Debug, Args)]
 struct Format {
     /// Each message is a line of hexadecimal digits.

@@ -11,7 +11,7 @@ use taranis_transport::{
 
 use super::{
     Format, Stream,
-    input::{Cr, Input, Next},
+    input::{Input, Next},
 };
 use crate::{
     cli::client::{Connection, DriverFlag},
@@ -42,7 +42,7 @@ pub(crate) struct Publish {
 
 impl Publish {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let mut input = Input::open(&self.messages, self.format, Cr::IsData)?;
+        let mut input = Input::open(&self.messages, self.format)?;
         let mut connection = Connection::open(&self.driver, self.stream.needs_shared_driver())?;
         let (channel, id) = (self.stream.channel.to_string(), self.stream.stream);
         let added = connection.client.add_exclusive_publication(&channel, id);

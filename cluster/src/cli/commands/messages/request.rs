@@ -7,7 +7,7 @@ use taranis_runtime::clock::Now;
 
 use super::{
     Format, Hint,
-    input::{Cr, Input, Next},
+    input::{Input, Next},
     output::Output,
 };
 use crate::{
@@ -85,7 +85,7 @@ impl Request {
         let plan = self
             .session
             .plan(self.exactly_once || self.query.member.is_some())?;
-        let input = Input::open(&self.messages, self.format, Cr::EndsLine)?;
+        let input = Input::open(&self.messages, self.format)?;
         let options = |client: ClusterClient| match (self.exactly_once, self.at_least_once) {
             (true, _) => client.exactly_once(),
             (_, true) => client.at_least_once(),
