@@ -8,7 +8,7 @@ use std::{
 
 use java_properties::{LineContent, PropertiesIter};
 use taranis_runtime::config::ConfigError;
-use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, decode_latin_1, read_at_most};
+use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, decode, decode_latin_1, read_at_most};
 
 use crate::node::error::NodeError;
 
@@ -98,7 +98,9 @@ impl Properties {
                     .to_owned(),
             ));
         }
-        for Entry { place, name, value } in entries_in(given, &text)? {
+        let entries = entries_in(given, &text)?;
+        refuse_ambiguous(given, &bytes, &entries)?;
+        for Entry { place, name, value } in entries {
             // Unlike in Java, an invisible space at the end of a line does not name another directory.
             self.put(&format!("{place}: "), &name, value.trim_end());
         }
@@ -121,6 +123,52 @@ struct Entry {
     place: String,
     name: String,
     value: String,
+}
+
+/// Refuses a value that has a different reading in UTF-8, because Aeron's Java driver reads Latin-1, and its C
+/// driver takes the bytes. A byte-order mark leaves one reading.
+fn refuse_ambiguous(file: &Path, bytes: &[u8], entries: &[Entry]) -> Result<(), ConfigError> {
+    let text = decode(String::from_utf8_lossy(bytes).as_bytes()).unwrap_or_default();
+    for (entry, other) in entries
+        .iter()
+        .zip(entries_in(file, &text).unwrap_or_default())
+    {
+        let is_utf_8 = !other.value.contains([char::REPLACEMENT_CHARACTER, '\0']);
+        if is_utf_8 && other.name == entry.name && other.value != entry.value {
+            let remedy = match entry.name.to_ascii_lowercase().ends_with("credentials") {
+                true => "Write its other characters as \\uXXXX".to_owned(),
+                false => format!(
+                    "Write {} for UTF-8, or {} for Latin-1",
+                    reading(&other.value),
+                    reading(&entry.value)
+                ),
+            };
+            return Err(ConfigError::Syntax {
+                file: entry.place.clone(),
+                problem: format!(
+                    "{} is not ASCII, and can be read as UTF-8 or as Latin-1. {remedy}, or save the \
+                     file as UTF-8 with a byte-order mark",
+                    entry.name
+                ),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Shows a value with the escapes of a properties file, and says whether it names an existing file.
+fn reading(value: &str) -> String {
+    let value = value.trim_end();
+    let escape = |unit: u16| match char::from_u32(unit.into()) {
+        Some('\\') => "\\\\".to_owned(),
+        Some(plain @ ' '..='~') => plain.to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    let escaped: String = value.encode_utf16().map(escape).collect();
+    match Path::new(value).exists() {
+        true => format!("`{escaped}` (which exists on disk)"),
+        false => format!("`{escaped}`"),
+    }
 }
 
 fn entries_in(file: &Path, text: &str) -> Result<Vec<Entry>, ConfigError> {
@@ -175,7 +223,7 @@ mod tests {
         b"# a comment \\\ntest.a=1\n ! another\\\ntest.b=2\n",
         b"# C:\\users\\u\ntest.a=1\r  ! \\uD800\r\ntest.b=2\n",
         b"test.a=1\\\n\ntest.b=2\\",
-        "# UTF-8 without a mark is Latin-1 too.\ntest.a=café\n".as_bytes(),
+        "# A comment may be in UTF-8: é\ntest.a=caf\\u00c3\\u00a9\n".as_bytes(),
         b"",
     ];
 
@@ -216,6 +264,36 @@ mod tests {
             let read = load(&dir, "a", bytes).unwrap().get("AERON_DIR");
             assert_eq!(read.as_deref(), Some("/café€😀"));
         }
+    }
+
+    #[test]
+    fn a_value_with_two_readings_is_refused_with_both_and_the_one_on_disk() {
+        let dir = FreshDir::on_disk("properties-ambiguous");
+        let root = dir.path().display();
+        let (utf_8, latin_1) = ("donn\\u00e9es", "donn\\u00c3\\u00a9es");
+        for (name, escaped) in [("données", utf_8), ("donnÃ©es", latin_1)] {
+            fs::create_dir(dir.join(name)).unwrap();
+            let line = format!("aeron.archive.dir={root}/données \r\n");
+            let refused = load(&dir, "a", &[b"# \xA9\r\n", line.as_bytes()].concat()).unwrap_err();
+            for part in [
+                "/a:2: ",
+                utf_8,
+                latin_1,
+                &format!("{escaped}` (which exists"),
+            ] {
+                assert!(refused.contains(part), "{refused}");
+            }
+            assert_eq!(refused.matches("exists").count(), 1, "{refused}");
+            let repaired = load(&dir, "a", format!("aeron.dir={escaped}").as_bytes());
+            assert_eq!(repaired.unwrap().get("AERON_DIR").unwrap(), name);
+            fs::remove_dir(dir.join(name)).unwrap();
+        }
+        let secret = "taranis.archive.credentials=ann:sécret";
+        let refused = load(&dir, "a", secret.as_bytes()).unwrap_err();
+        assert!(
+            refused.contains("Latin-1") && !refused.contains("cret"),
+            "{refused}"
+        );
     }
 
     #[test]
