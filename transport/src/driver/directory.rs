@@ -426,6 +426,18 @@ mod tests {
         }
     }
 
+    #[test]
+    fn warnings_alone_are_not_saved() {
+        let fresh = FreshDir::in_shm("takeover-warnings");
+        let dir = fresh.join("driver");
+        let cnc = left_behind(&dir, -1);
+        let mut log = DistinctErrorLog::new(cnc.cnc().error_log().clone()).unwrap();
+        log.record(NOW.epoch_ms(), 0, "WARNING: no answer").unwrap();
+        let prepared = poll(&takeover(&dir, false), 0).unwrap().unwrap();
+        assert_eq!(prepared.saved_errors, None);
+        assert_eq!(fs::read_dir(fresh.path()).unwrap().count(), 1);
+    }
+
     /// A driver can restart even if the dead driver's errors cannot be saved to a file. A system
     /// call filter makes `pwrite` fail as it does on hugetlbfs.
     #[test]

@@ -5,12 +5,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::{io::Disk, mem::error_log::ErrorLogReader};
+use taranis_runtime::{
+    io::Disk,
+    mem::error_log::{ErrorLogReader, is_warning},
+};
 
-use crate::tools::{date, errors::report_of};
+use crate::tools::{
+    date,
+    errors::{DistinctError, text},
+};
 
 /// Writes all errors in `log` to `<directory>-<time>-error.log`. Returns the path of that file, or
-/// `None` if there are no errors.
+/// `None` if there are only warnings, which need no operator.
 ///
 /// Where files cannot be written, as on hugetlbfs or beside a directory that root has provided, the
 /// errors go to the process's log instead, and the result is `None`.
@@ -23,10 +29,11 @@ pub fn save(
     disk: &mut dyn Disk,
     epoch_ms: i64,
 ) -> Result<Option<PathBuf>, (PathBuf, io::Error)> {
-    if !log.has_errors() {
+    let errors = DistinctError::all_of(log);
+    if errors.iter().all(|it| is_warning(&it.text)) {
         return Ok(None);
     }
-    let (_, text) = report_of(log);
+    let text = text(&errors);
     let mut name = directory.as_os_str().to_owned();
     let time = date::text(epoch_ms).replace(':', "-");
     name.push(format!("-{time}-error.log"));

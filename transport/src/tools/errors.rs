@@ -6,12 +6,6 @@ use taranis_runtime::mem::error_log::ErrorLogReader;
 
 use super::{date, printable};
 
-/// Returns the number of distinct errors in `log`, and a report that lists them.
-pub(crate) fn report_of(log: &ErrorLogReader) -> (usize, String) {
-    let errors = DistinctError::all_of(log);
-    (errors.len(), text(&errors))
-}
-
 /// An entry of an error log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use taranis_runtime::mem::{
     RegionMapper,
-    error_log::{ErrorLogReader, WARNING_PREFIX},
+    error_log::{ErrorLogReader, is_warning},
     mark_file::{MarkFileReader, layout},
 };
 use taranis_transport::{
@@ -105,16 +105,6 @@ impl ErrorLogs {
         }
         table
     }
-}
-
-/// Returns whether an entry of an error log has Aeron's category `WARN`. Java writes the name of an
-/// exception class before the category, and a driver's warnings have a prefix of their own.
-pub fn is_warning(entry: &str) -> bool {
-    let message = match entry.split_once(": ") {
-        Some((class, message)) if class.starts_with("io.aeron.") => message,
-        _ => entry,
-    };
-    message.starts_with(WARNING_PREFIX) || message.starts_with("WARNING: ")
 }
 
 /// Returns the path in the mark file's variable-length field with index `number`, if it is set.

@@ -46,7 +46,7 @@ pub(crate) use counters::{
     ELECTED, LEADER, LEARNER, View, cluster_of, driver_counters, own_role, role_name,
 };
 pub use error::OperatorError;
-pub use error_logs::{ErrorLogs, is_warning};
+pub use error_logs::ErrorLogs;
 pub use files::recording_log;
 pub use members::Control;
 pub(crate) use members::Members;

@@ -12,14 +12,14 @@ use taranis_runtime::{
     config::{Nanos, Setting},
     mem::{
         RegionMapper,
-        error_log::ErrorLogReader,
+        error_log::{ErrorLogReader, is_warning},
         mark_file::{Kind, MarkFileReader},
     },
 };
 use taranis_transport::tools::errors::{DistinctError, text};
 
 use crate::{
-    admin::{local::is_warning, output::Table},
+    admin::output::Table,
     cli::commands::{
         CLI, json,
         member_files::system,

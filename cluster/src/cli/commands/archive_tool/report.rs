@@ -1,11 +1,12 @@
 //! The output of the archive subcommands, as text and as JSON.
 
-use crate::{admin::local::is_warning, cli::commands::json};
+use crate::cli::commands::json;
 use serde_json::{Value, json};
 use taranis_archive::{
     codecs::{RecordingState, catalog::RecordingDescriptor},
     tool::{ArchiveTool, CleanupSummary, Finding, LoggedError},
 };
+use taranis_runtime::mem::error_log::is_warning;
 
 pub(super) type Entry<'a> = (RecordingState, RecordingDescriptor<'a>);
 

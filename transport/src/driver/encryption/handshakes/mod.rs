@@ -94,6 +94,17 @@ fn unanswered(peer: SocketAddr, had_encryption: bool) -> String {
     format!("{peer} does not answer the encryption handshake; {causes}")
 }
 
+fn unconfirmed(peer: SocketAddr, had_encryption: bool) -> String {
+    let causes = match had_encryption {
+        true => {
+            "its host has completed one before, so it has either stopped, or logs why it refuses \
+             this driver"
+        }
+        false => "check that its trust file and the peers of its channel include this driver",
+    };
+    format!("{peer} does not complete the encryption handshake; {causes}")
+}
+
 /// The handshakes of one agent.
 pub(crate) struct Handshakes {
     side: Side,
@@ -390,10 +401,7 @@ impl Handshakes {
                     shared
                         .reporter
                         .report(Problem::Unconfirmed, peer, shared.now_ns, || {
-                            format!(
-                                "{peer} does not complete the encryption handshake; check that its \
-                             trust file and the peers of its channel include this driver"
-                            )
+                            unconfirmed(peer, self.known_hosts.contains(&peer.ip()))
                         });
                 }
             }
