@@ -68,6 +68,11 @@ impl Endpoints {
         self.members.keys().copied()
     }
 
+    /// Returns whether a member has this port.
+    pub(super) fn has_port(&self, port: &str) -> bool {
+        (self.members.values()).any(|it| it.rsplit(':').next() == Some(port))
+    }
+
     /// Returns this list with those members of `others` that it lacks.
     pub(super) fn extended(&self, others: &Self) -> Self {
         let all = others.members.iter().chain(&self.members);

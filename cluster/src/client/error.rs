@@ -8,21 +8,46 @@ use taranis_transport::{
     uri::UriError,
 };
 
+use super::texts::trimmed;
 use crate::consensus::output::Cursor;
 
 /// The steps of a [`ClusterError::Timeout`] in which the client waits for the cluster, and not for its driver.
-pub(super) const AWAITING_MEMBER: &str = "waiting for a member to listen";
+pub(crate) const AWAITING_MEMBER: &str = "waiting for a member to listen";
 pub(super) const AWAITING_SESSION: &str = "waiting for the session event";
 pub(super) const AWAITING_LEADER: &str = "waiting for a leader that takes messages";
 
-/// Returns the likely causes of a timeout in a step. A member gives no answer to a client with a wrong key.
-fn likely_causes(waiting_for: &str) -> &'static str {
+/// Returns what to check if a step takes long. A member gives no answer to a client with a wrong key, so
+/// keys are in doubt only until one has been reached.
+pub(super) fn likely_causes(waiting_for: &str) -> &'static str {
     match waiting_for {
-        AWAITING_MEMBER | AWAITING_SESSION | AWAITING_LEADER => {
+        AWAITING_MEMBER => {
             ". Check the ingress endpoints, and that a majority of the members runs and can reach this \
              machine. If they encrypt, they must trust this client's key, and it must trust theirs"
         }
+        AWAITING_SESSION | AWAITING_LEADER => {
+            ". Check with `taranis cluster status` that the cluster serves, and that its members can \
+             reach this machine"
+        }
         _ => "",
+    }
+}
+
+/// Returns what is easily overlooked in `NAME:PASSWORD`, as an addition to the refusal of a login.
+pub(crate) fn password_hint(credentials: &[u8]) -> &'static str {
+    let text = str::from_utf8(credentials).unwrap_or_default();
+    match text.split_once(':').map(|(_, password)| password) {
+        Some("") => "; the password is empty",
+        Some(it) if it.ends_with('\r') => "; the password ends with a carriage return",
+        Some(it) if it.ends_with(char::is_whitespace) => "; the password ends with a space",
+        Some(it) if it.starts_with(char::is_whitespace) => "; the password begins with a space",
+        _ => "",
+    }
+}
+
+fn invalid(text: &str) -> String {
+    match trimmed(text) {
+        "" => "the text is empty".to_owned(),
+        _ => format!("`{}` is invalid", text.escape_debug()),
     }
 }
 
@@ -232,7 +257,7 @@ pub enum ClusterError {
     #[error("another process has resumed this client's caller, so this client sends nothing more")]
     Superseded,
     /// A text is no caller id or cursor.
-    #[error("`{}` is invalid; expected {expected}", text.escape_debug())]
+    #[error("{}; expected {expected}", invalid(text))]
     #[non_exhaustive]
     Invalid {
         /// The text that was given.

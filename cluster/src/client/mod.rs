@@ -65,6 +65,8 @@ pub use egress::Egress;
 pub use endpoints::Endpoints;
 pub(crate) use endpoints::following_name;
 pub use error::ClusterError;
+#[cfg(feature = "cli")]
+pub(crate) use error::{AWAITING_MEMBER, password_hint};
 pub use event::{ClientEvent, Reconnection};
 pub use non_blocking::ClusterClient;
 pub use queries::{Level, Queries, QueryAnswer, QueryOptions};

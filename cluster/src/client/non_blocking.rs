@@ -6,7 +6,7 @@ use taranis_transport::client::{Aeron, Refused};
 use super::{
     absence::Absence,
     context::ClusterContext,
-    error::ClusterError,
+    error::{AWAITING_LEADER, ClusterError},
     event::{ClientEvent, EventRelay},
     machine::{Machine, Matcher},
     queries::{Querier, QueryAnswer, QueryOptions},
@@ -372,10 +372,12 @@ impl ClusterClient {
 
     /// Returns the error for a caller that gives up waiting for a session.
     pub(super) fn timeout(&mut self, waiting_for: &'static str) -> ClusterError {
+        let step = self.machine.waiting_for();
         let waiting_for = match self.machine.take_failure() {
             Some(ClusterError::Timeout { waiting_for, .. }) => waiting_for,
             Some(refused @ ClusterError::Refused { .. }) => return refused,
             Some(error) if error.is_unknown_host() => return error,
+            _ if waiting_for == AWAITING_LEADER => step.unwrap_or(waiting_for),
             _ => waiting_for,
         };
         ClusterError::Timeout {

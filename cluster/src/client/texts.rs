@@ -16,7 +16,7 @@ fn invalid(text: &str, expected: &'static str) -> ClusterError {
 }
 
 /// Removes what an editor adds to a file that holds one value.
-fn trimmed(text: &str) -> &str {
+pub(super) fn trimmed(text: &str) -> &str {
     text.trim_start_matches('\u{feff}').trim()
 }
 
@@ -79,5 +79,9 @@ mod tests {
         assert!(format!("8{:031}", 0).parse::<CallerId>().is_err());
         let refused = "\u{1b}".parse::<Cursor>().unwrap_err().to_string();
         assert!(refused.starts_with("`\\u{1b}` is invalid"), "{refused}");
+        for empty in ["", "\u{feff}\r\n"] {
+            let refused = empty.parse::<CallerId>().unwrap_err().to_string();
+            assert!(refused.starts_with("the text is empty; "), "{refused}");
+        }
     }
 }

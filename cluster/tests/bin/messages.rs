@@ -329,13 +329,20 @@ fn requests_and_bids_log_in_with_the_flags_of_the_admin_commands() {
         "--config", &config, "--set", &members, "--set", &users, closed,
     ];
     let node = DriverProcess::start_command("bin-request-user", "node", &arguments);
-    for (text, status) in [("secret\r\n", 0), ("wrong\n", 1)] {
-        std::fs::write(&password, text).unwrap();
+    for (content, status, complaint) in [
+        ("secret\r\n", 0, ""),
+        ("wrong\n", 1, "failed authentication\n"),
+        ("secret \n", 1, "the password ends with a space"),
+        ("", 2, "the file is empty"),
+        ("\nsecret\n", 2, "the first line is empty"),
+    ] {
+        std::fs::write(&password, content).unwrap();
         for command in ["request --query bids", "auction bid"] {
             let line = format!("{command} --endpoints {ingress} --user ann --password-file");
             let arguments: Vec<_> = line.split(' ').chain(password.to_str()).collect();
             let ended = finish(start(&node.dir, &arguments), b"");
             assert_eq!(ended.status.code(), Some(status), "{ended:?}");
+            assert!(text(&ended.stderr).contains(complaint), "{ended:?}");
         }
     }
 }

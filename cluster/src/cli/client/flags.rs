@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, IsTerminal as _, Write as _},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use clap::Args;
@@ -132,18 +132,28 @@ impl ClusterFlags {
             return Ok(None);
         };
         let password = match &self.password_file {
-            Some(path) => read_text(path).map_err(|error| {
-                let (error, path) = (
-                    taranis_runtime::io::permissions::explain(path, error),
-                    path.display(),
-                );
-                format!("--password-file `{path}`: {error}; expected a readable text file")
-            }),
+            Some(path) => read_password(path),
             None => ask_for_password(user, variable),
         };
         let password = password.map_err(refused)?;
-        let line = password.lines().next().unwrap_or("");
-        Ok(Some(Secret(format!("{user}:{line}"))))
+        Ok(Some(Secret(format!("{user}:{password}"))))
+    }
+}
+
+fn read_password(path: &Path) -> Result<String, String> {
+    let refusal = |why: &str| format!("--password-file `{}`: {why}", path.display());
+    let text = read_text(path).map_err(|error| {
+        let error = taranis_runtime::io::permissions::explain(path, error);
+        refusal(&format!("{error}; expected a readable text file"))
+    })?;
+    match text.lines().next() {
+        None => Err(refusal(
+            "the file is empty; expected the password in its first line",
+        )),
+        Some("") => Err(refusal(
+            "the first line is empty; expected the password there",
+        )),
+        Some(line) => Ok(line.to_owned()),
     }
 }
 

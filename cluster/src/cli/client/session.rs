@@ -9,8 +9,8 @@ use super::{ClusterFlags, Connection, DriverFlag, Endpoint, refused};
 use crate::{
     cli::remote::RemoteContext,
     client::{
-        ClusterClient, ClusterContext, ClusterError, ClusterSession, Connect, ENDPOINTS_VARIABLE,
-        connection::egress::egress_towards,
+        AWAITING_MEMBER, ClusterClient, ClusterContext, ClusterError, ClusterSession, Connect,
+        ENDPOINTS_VARIABLE, connection::egress::egress_towards,
     },
     node::NodeError,
     program::number,
@@ -184,10 +184,16 @@ impl SessionPlan<'_> {
                 Err(ClusterError::Timeout { waiting_for, .. }) => {
                     let timeout_ms = (now.mono_ns - began.mono_ns) / 1_000_000;
                     if timeout_ms >= self.flags.timeout * 1_000 {
-                        return Err(self.fault(format!(
-                            "not connected to the cluster within {timeout_ms} ms while \
-                             {waiting_for}. {UNREACHABLE}"
-                        )));
+                        return Err(match waiting_for {
+                            AWAITING_MEMBER => self.fault(format!(
+                                "not connected to the cluster within {timeout_ms} ms while \
+                                 {waiting_for}. {UNREACHABLE}"
+                            )),
+                            _ => fault(ClusterError::Timeout {
+                                waiting_for,
+                                timeout_ms,
+                            }),
+                        });
                     }
                     failed += 1;
                     let next = ClusterContext {

@@ -14,6 +14,7 @@ use crate::{
         MS, channel_to,
         messages::{ChangeOutcome, Goodbye, Outcome, Query, Refusal, Report, TimingReport},
     },
+    client::password_hint,
     consensus::codecs::roster::ChangeVerdict,
 };
 
@@ -36,6 +37,8 @@ pub(super) struct Link {
     failure: Option<String>,
     /// The last report or refusal, and when it arrived.
     answer: Option<(Vec<u8>, i64)>,
+    /// What to add to a refusal of the login.
+    password_hint: &'static str,
     /// Whether several queries have gone unanswered since then.
     pub(super) is_late: bool,
     outcome: Vec<u8>,
@@ -58,6 +61,7 @@ impl Link {
             is_late: false,
             outcome: Vec::new(),
             timings: Vec::new(),
+            password_hint: "",
             change_outcomes: VecDeque::new(),
         }
     }
@@ -80,7 +84,11 @@ impl Link {
     /// Returns why the member has refused the login, or why it cannot be addressed.
     pub(super) fn problem(&self) -> Option<String> {
         match self.refusal() {
-            Some(refusal) => Some(format!("login refused: {}", printable(refusal.text))),
+            Some(refusal) => Some(format!(
+                "login refused: {}{}",
+                printable(refusal.text),
+                self.password_hint
+            )),
             None => self.failure.clone(),
         }
     }
@@ -141,6 +149,7 @@ impl Link {
         let Some(reply_port) = replies.port(aeron, context, local.starts_with('['))? else {
             return Ok(());
         };
+        self.password_hint = password_hint(context.credentials.as_bytes());
         let query = Query {
             token: self.token,
             cluster_id: context.cluster_id,

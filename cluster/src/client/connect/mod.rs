@@ -5,6 +5,7 @@
 //! The request is therefore repeated, always with the same correlation id. By that id a leader
 //! recognises a repetition, and the session recognises spare sessions (`spares`).
 
+mod admission;
 mod contacts;
 pub(super) mod spares;
 #[cfg(test)]
@@ -22,7 +23,7 @@ use super::{
     affiliation::{Affiliation, trailer_of},
     context::ClusterContext,
     endpoints::Endpoints,
-    error::{AWAITING_MEMBER, AWAITING_SESSION, ClusterError},
+    error::{AWAITING_LEADER, AWAITING_MEMBER, AWAITING_SESSION, ClusterError, password_hint},
     local,
     session::{ClusterSession, SessionInfo},
 };
@@ -34,6 +35,7 @@ use crate::consensus::{
     },
     identity::{Identity, Trailer},
 };
+use admission::Admission;
 use contacts::Contacts;
 use spares::Spares;
 
@@ -67,6 +69,7 @@ pub struct Connect {
     deadline_ns: i64,
     step: Step,
     contacts: Contacts,
+    admission: Admission,
     correlation_id: Option<i64>,
     /// The number of requests that have no final response yet.
     unanswered: usize,
@@ -105,6 +108,7 @@ enum Answer {
         challenge: Vec<u8>,
     },
     Refused(String),
+    LoginRefused(String),
     /// The leader has discarded the request, because an election has begun.
     Discarded,
 }
@@ -150,6 +154,7 @@ impl Connect {
             deadline_ns: now.mono_ns.saturating_add(timeout_ns),
             step: Step::Egress(RetriedRequest::unsent()),
             contacts,
+            admission: Admission::default(),
             correlation_id: None,
             unanswered: 0,
             retry_interval_ns: FIRST_RETRY_NS.min(timeout_ns / 4),
@@ -281,6 +286,7 @@ impl Connect {
             }
             return self.on_answer(answer, correlation_id, now);
         }
+        self.admission.poll(aeron, &self.endpoints, now.mono_ns);
         if self.repeat_ns.is_some_and(|at_ns| now.mono_ns >= at_ns) {
             self.retry_interval_ns = LONGEST_RETRY_NS.min(self.retry_interval_ns.saturating_mul(2));
             self.wait_from(now);
@@ -364,6 +370,7 @@ impl Connect {
                 self.endpoints = Endpoints::parse(&endpoints)?;
                 self.settle_request();
                 self.contacts.seek(leader_member_id);
+                self.admission = Admission::Redirected;
                 self.pause(now);
                 self.wait_from(now);
             }
@@ -386,6 +393,10 @@ impl Connect {
                 self.settle_request();
             }
             Answer::Refused(detail) => return Err(ClusterError::Refused { detail }),
+            Answer::LoginRefused(detail) => {
+                let detail = detail + password_hint(self.context.credentials.as_bytes());
+                return Err(ClusterError::Refused { detail });
+            }
             Answer::Discarded => {
                 self.settle_request();
                 self.contacts.seek_any(&self.endpoints);
@@ -414,18 +425,24 @@ impl Connect {
             let (expected, found) = (expected.get(), found.get());
             return ClusterError::OtherCluster { expected, found };
         }
-        let waiting_for = match self.step {
+        ClusterError::Timeout {
+            waiting_for: self.waiting_for(),
+            timeout_ms: self.context.message_timeout.0 / 1_000_000,
+        }
+    }
+
+    /// Returns the step that is in progress.
+    pub(super) fn waiting_for(&self) -> &'static str {
+        match self.step {
             Step::Egress(_) | Step::Destinations(..) => "adding the egress subscription",
             _ if self.contacts.has_contacted() => AWAITING_SESSION,
             _ if self.contacts.has_refusal() => {
                 "waiting for a member to listen; the media driver refused the publication to \
                  another, and this client's log says why"
             }
+            // A member does not listen during an election.
+            _ if self.is_local() || self.admission == Admission::Proven => AWAITING_LEADER,
             _ => AWAITING_MEMBER,
-        };
-        ClusterError::Timeout {
-            waiting_for,
-            timeout_ms: self.context.message_timeout.0 / 1_000_000,
         }
     }
 }
@@ -457,8 +474,9 @@ fn poll_answer(
                         leader_member_id: event.leader_member_id,
                         endpoints: event.detail.to_owned(),
                     },
-                    EventCode::Error | EventCode::AuthenticationRejected => {
-                        Answer::Refused(event.detail.to_owned())
+                    EventCode::Error => Answer::Refused(event.detail.to_owned()),
+                    EventCode::AuthenticationRejected => {
+                        Answer::LoginRefused(event.detail.to_owned())
                     }
                     EventCode::Closed => Answer::Discarded,
                 }

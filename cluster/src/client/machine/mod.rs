@@ -211,9 +211,14 @@ impl Machine {
         self.opener.take_failure()
     }
 
-    /// Returns the context, and the cluster's reason if it has refused the last attempt to connect.
-    pub(super) fn context_and_refusal(&mut self) -> (&ClusterContext, Option<&str>) {
-        (&self.context, self.opener.refusal())
+    /// Returns the cluster's reason, if it has refused the last attempt to connect.
+    pub(super) fn refusal(&mut self) -> Option<&str> {
+        self.opener.refusal()
+    }
+
+    /// Returns the step that keeps the client from connecting.
+    pub(super) fn waiting_for(&mut self) -> Option<&'static str> {
+        self.opener.waiting_for()
     }
 
     pub(super) fn close(&mut self, now: Now) {

@@ -58,6 +58,14 @@ impl Opener {
         }
     }
 
+    /// Returns the step at which the last attempt has timed out, or else that of the one in progress.
+    pub(super) fn waiting_for(&mut self) -> Option<&'static str> {
+        match self.failure.get() {
+            Some(ClusterError::Timeout { waiting_for, .. }) => Some(*waiting_for),
+            _ => self.connect.get().as_ref().map(|it| it.waiting_for()),
+        }
+    }
+
     /// Begins or advances an attempt, and returns the session once it is open. The `old` session
     /// provides the endpoints and the cluster identity that it has learned, and its credentials if there are no others.
     ///

@@ -167,7 +167,11 @@ fn the_status_needs_a_password_if_clients_need_one() {
     let mut nodes = Nodes::configure("remote-private", None, 1, &more);
     start_with(&mut nodes, 0, &users.setting("admins"));
     nodes.await_first_leader();
-    for (credentials, why) in [("", "needs a user"), ("node:guess", "password is wrong")] {
+    for (credentials, why) in [
+        ("", "needs a user"),
+        ("node:guess", "password is wrong"),
+        ("node:secret ", "ends with a space"),
+    ] {
         let (table, error) = run(
             &nodes,
             tool(&nodes, 0, credentials, "status --timeout 60"),
