@@ -9,6 +9,7 @@ use taranis_runtime::{
     heartbeat::Heartbeats,
     io::Disk,
     log_limiter::LogLimiter,
+    mem::error_log::WARNING_PREFIX,
 };
 use taranis_transport::client::Aeron;
 
@@ -17,7 +18,10 @@ use super::{
     running::Backup,
     start::{Connected, Contexts, Starting},
 };
-use crate::storage::{mark::ClusterMark, record::RecordWriter, recording_log::RecordingLog};
+use crate::{
+    NOTICE, ROUTINE_WAIT_NS,
+    storage::{mark::ClusterMark, record::RecordWriter, recording_log::RecordingLog},
+};
 
 /// The polling interval while the agent starts or closes.
 const SOON_NS: i64 = 1_000_000;
@@ -34,6 +38,8 @@ pub(crate) struct ClusterBackup {
     /// The mark file, in which tools read the node's heartbeat and errors.
     mark: ClusterMark,
     error_limiter: LogLimiter,
+    /// The time since which the backup has had no source, and that of the next warning about it.
+    outage_ns: Option<(i64, i64)>,
 }
 
 enum Stage {
@@ -65,6 +71,7 @@ impl ClusterBackup {
             stage: Stage::Starting(Box::new(starting)),
             mark,
             error_limiter: LogLimiter::default(),
+            outage_ns: None,
         })
     }
 
@@ -76,12 +83,39 @@ impl ClusterBackup {
         1
     }
 
-    fn record(&mut self, cycle: &Cycle<'_>, fault: &BackupError) {
-        let fault = fault.to_string();
-        if let Some(again) = self.error_limiter.admit(&fault, cycle.now.mono_ns) {
-            tracing::warn!("{}: {fault}{again}", self.name);
+    /// Warns if the backup has had no source for longer than a restart of the members takes.
+    fn watch_outage(&mut self, now_ns: i64) {
+        if !matches!(&self.stage, Stage::Running(backup) if !backup.has_source()) {
+            self.outage_ns = None;
+            return;
         }
-        self.mark.record(cycle.now, &fault);
+        let next_ns = now_ns + ROUTINE_WAIT_NS;
+        let (since_ns, due_ns) = self.outage_ns.get_or_insert((now_ns, next_ns));
+        if now_ns >= *due_ns {
+            *due_ns = next_ns;
+            tracing::warn!(
+                "{}: has copied from no member for {} s; check the cluster's status",
+                self.name,
+                (now_ns - *since_ns) / 1_000_000_000
+            );
+        }
+    }
+
+    fn record(&mut self, cycle: &Cycle<'_>, fault: &BackupError) {
+        let text = fault.to_string();
+        match self.error_limiter.admit(&text, cycle.now.mono_ns) {
+            Some(again) if fault.is_routine() => {
+                tracing::info!(target: NOTICE, "{}: {text}{again}", self.name);
+            }
+            Some(again) => tracing::warn!("{}: {text}{again}", self.name),
+            None => {}
+        }
+        let category = if fault.is_routine() {
+            WARNING_PREFIX
+        } else {
+            ""
+        };
+        self.mark.record(cycle.now, &format!("{category}{text}"));
     }
 }
 
@@ -112,6 +146,7 @@ impl Agent for ClusterBackup {
         {
             self.record(cycle, &fault);
         }
+        self.watch_outage(cycle.now.mono_ns);
         worked.map(WorkStatus::Worked).map_err(|error| {
             self.record(cycle, &error);
             self.stage = Stage::Ended;

@@ -186,6 +186,17 @@ impl From<ArchiveOpError> for BackupError {
 }
 
 impl BackupError {
+    /// Returns whether a member's restart or a change of leader causes this. The backup then turns to another member.
+    pub(super) const fn is_routine(&self) -> bool {
+        matches!(
+            self,
+            Self::LogEnded { .. }
+                | Self::SourceGone { .. }
+                | Self::Behind { .. }
+                | Self::Shorter { .. }
+        )
+    }
+
     /// Returns whether the node must stop, because retrying cannot help or its files can no longer
     /// be kept accurate.
     pub(super) const fn ends_node(&self) -> bool {

@@ -223,6 +223,11 @@ impl Backup {
         Ok(())
     }
 
+    /// Returns whether the backup copies a snapshot, or follows a log.
+    pub(super) fn has_source(&self) -> bool {
+        matches!(self.step, Step::Retrieve(_)) || self.live.as_ref().is_some_and(Live::follows)
+    }
+
     /// Returns the value for the state counter.
     fn state(&self) -> BackupState {
         match &self.step {

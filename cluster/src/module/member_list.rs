@@ -80,11 +80,11 @@ impl MemberList {
             .collect()
     }
 
-    /// Returns whether the roster in force has the same entries as `roster`.
-    pub(super) fn has_entries_of(&self, roster: &Roster) -> bool {
-        self.roster
-            .as_ref()
-            .is_some_and(|old| old.entries == roster.entries)
+    /// Returns whether the roster in force has the same voters and learners as `roster`.
+    pub(super) fn has_roles_of(&self, roster: &Roster) -> bool {
+        let role = |it: &Entry| (it.id(), it.is_voter);
+        let roles = || roster.entries.iter().map(role);
+        (self.roster.as_ref()).is_some_and(|old| old.entries.iter().map(role).eq(roles()))
     }
 
     /// Puts a roster in force. Without `members`, the known endpoints stay.

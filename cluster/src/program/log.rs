@@ -1,14 +1,26 @@
 //! Diagnostic logging to standard error. A dedicated thread writes the lines, so that a slow reader
 //! cannot block an agent.
 
-use std::{io, sync::OnceLock};
+use std::{io, process::ExitCode, sync::OnceLock};
 
-use crate::{NOTICE, node::NodeSettings};
-use taranis_runtime::pin::{self, Core, keep_off_cores};
+use super::CLI;
+use crate::{
+    NOTICE,
+    node::{NodeError, NodeSettings},
+};
+use taranis_runtime::{
+    halt::HaltReason,
+    pin::{self, Core, keep_off_cores},
+};
 use taranis_transport::tools::printable;
+use tracing::Level;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
     filter::{LevelFilter, Targets},
+    fmt::{
+        format::Writer,
+        time::{FormatTime as _, SystemTime},
+    },
     layer::SubscriberExt as _,
     util::SubscriberInitExt as _,
 };
@@ -42,12 +54,51 @@ impl io::Write for Output {
             let _ = core.map(pin::pin_current_thread);
         }
         // A line may quote a service or a peer.
-        io::stderr().write_all(printable::lines(&String::from_utf8_lossy(line)).as_bytes())
+        let text = printable::lines(&String::from_utf8_lossy(line));
+        io::stderr().write_all(stamp_continuations(&text).as_bytes())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         io::stderr().flush()
     }
+}
+
+/// Repeats the time and the level, with which a message begins, on each of its further lines.
+fn stamp_continuations(message: &str) -> String {
+    let rest = message.split_once(' ').map(|(_, rest)| rest.trim_start());
+    let text = rest
+        .and_then(|it| it.split_once(' '))
+        .map_or("", |(_, text)| text);
+    let stamp = message.strip_suffix(text).unwrap_or_default();
+    text.lines().flat_map(|line| [stamp, line, "\n"]).collect()
+}
+
+/// Returns a message as the log would show it.
+fn stamped(level: Level, text: &str) -> String {
+    let mut time = String::new();
+    // Writing to a `String` cannot fail.
+    let _ = SystemTime.format_time(&mut Writer::new(&mut time));
+    stamp_continuations(&format!("{time} {:>5} {text}", level.as_str()))
+}
+
+/// Prints to standard output, at any log level, that a process starts or ends.
+pub(crate) fn announce(text: &str) {
+    CLI.print_info(&stamped(Level::INFO, text));
+}
+
+/// Announces why the process `name` has ended as planned.
+pub(crate) fn announce_end(name: &str, HaltReason { by, why }: &HaltReason) {
+    announce(&format!("{name} ended: {by} {why}"));
+}
+
+/// Turns a fault that has stopped a running process into the last line of its log. Call it after the log is
+/// flushed: it writes directly, so that no queue or filter can lose that line.
+pub(crate) fn log_fault(done: Result<ExitCode, NodeError>) -> Result<ExitCode, NodeError> {
+    let Err(fault @ NodeError::Fault { .. }) = done else {
+        return done;
+    };
+    CLI.note(stamped(Level::ERROR, &format!("the process stops: {fault}")).trim_end());
+    Ok(ExitCode::FAILURE)
 }
 
 /// Pins the `log` thread to the core of `process.helper_core`, or else keeps it off the pinned ones.
@@ -87,4 +138,16 @@ pub(crate) fn begin_logging(level: Option<LevelFilter>) -> WorkerGuard {
         .with(wanted)
         .try_init();
     guard
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_line_of_a_message_has_its_time_and_level() {
+        let lines = stamp_continuations("12:00Z  WARN one\n two\n");
+        assert_eq!(lines, "12:00Z  WARN one\n12:00Z  WARN  two\n");
+        assert_eq!(stamp_continuations(""), "");
+    }
 }

@@ -128,6 +128,7 @@ impl<'a, S: ClusteredService + 'static, F: FnMut() -> S> Program<'a, F> {
             Err(error) => return cli.report_usage_error(&error),
         };
         let log = log::begin_logging(log_level);
+        let is_node = matches!(command, Command::Node(_));
         let done = match command {
             Command::Node(flags) => self.run_node(&flags),
             Command::Dev(dev) => dev.run(DevProgram {
@@ -139,6 +140,7 @@ impl<'a, S: ClusteredService + 'static, F: FnMut() -> S> Program<'a, F> {
         };
         // Flush the log before printing the final message.
         drop(log);
+        let done = if is_node { log::log_fault(done) } else { done };
         cli.report_result(done, NodeError::is_config_error)
     }
 

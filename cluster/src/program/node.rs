@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Args;
 use taranis_runtime::halt::HaltReason;
 
-use super::{CLI, settings::SettingsFlags};
+use super::{log, settings::SettingsFlags};
 use crate::node::{NodeBuilder, NodeError, NodeSettings, ProcessRole, Supervisor};
 
 /// The flags of a member.
@@ -55,8 +55,8 @@ impl NodeFlags {
             run(builder, &settings)
         };
         let ended = Supervisor::new()?.run(run_once);
-        let HaltReason { by, why } = ended.map_err(|error| error.naming_setting(&settings))?;
-        CLI.print_info(&format!("node ended: {by} {why}\n"));
+        let reason = ended.map_err(|error| error.naming_setting(&settings))?;
+        log::announce_end("node", &reason);
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -71,5 +71,5 @@ fn on_own_threads(builder: NodeBuilder, settings: &NodeSettings) -> Result<HaltR
 /// Prints that a node starts, and how its agents run.
 pub(super) fn announce(settings: &NodeSettings, threads: &str) {
     let (id, dir) = (settings.cluster.context.member_id, settings.aeron_dir());
-    CLI.print_info(&format!("node {id} on {}: {threads}\n", dir.display()));
+    log::announce(&format!("node {id} on {}: {threads}", dir.display()));
 }

@@ -18,6 +18,7 @@ const ERASE: &str = "\r\x1b[K";
 #[derive(Debug)]
 pub(crate) struct Progress {
     is_terminal: bool,
+    is_in_log: bool,
     began_ns: i64,
     next_ns: i64,
 }
@@ -28,9 +29,18 @@ impl Progress {
         let (is_terminal, began_ns) = (io::stderr().is_terminal(), Now::read().mono_ns);
         Self {
             is_terminal,
+            is_in_log: false,
             began_ns,
             next_ns: began_ns + if is_terminal { 0 } else { FIRST_LINE_NS },
         }
+    }
+
+    /// Like [`Self::start`], for a process whose standard error is its log. Each line is a notice.
+    #[cfg(feature = "cli")]
+    pub(crate) fn start_in_log() -> Self {
+        let mut progress = Self::start();
+        progress.is_in_log = true;
+        progress
     }
 
     /// Shows the text that `describe` returns and the elapsed time, if an update is due.
@@ -44,6 +54,9 @@ impl Progress {
         let (line, interval_ns) = if self.is_terminal {
             // Wrapping is turned off meanwhile, because a wrapped line could not be erased.
             (format!("{ERASE}\x1b[?7l{text}\x1b[?7h\r"), REDRAW_NS)
+        } else if self.is_in_log {
+            tracing::info!(target: crate::NOTICE, "{text}");
+            (String::new(), NEXT_LINE_NS)
         } else {
             (text + "\n", NEXT_LINE_NS)
         };

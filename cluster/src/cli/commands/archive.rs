@@ -7,7 +7,7 @@ use clap::Args;
 use crate::{
     cli::commands::{CLI, archive_tool::Tool},
     node::{NodeError, ProcessRole, Supervisor},
-    program::settings::SettingsFlags,
+    program::{log, settings::SettingsFlags},
 };
 
 /// Run an archive and its media driver until SIGTERM, SIGINT or a client stops it.
@@ -32,6 +32,11 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
+    /// Returns whether this runs an archive, and not a tool.
+    pub(super) const fn is_server(&self) -> bool {
+        self.tool.is_none()
+    }
+
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         if let Some(mut tool) = self.tool {
             tool.locate()?;
@@ -46,8 +51,8 @@ impl Archive {
             }
             builder.add_archive(&settings)?;
             let running = builder.run(&settings.process)?;
-            CLI.print_info(&format!(
-                "archive in {} on {}: {}, {}\n",
+            log::announce(&format!(
+                "archive in {} on {}: {}, {}",
                 settings.archive.storage.dir.display(),
                 settings.aeron_dir().display(),
                 crate::node::settings::cores::describe_threads(&settings),
@@ -57,7 +62,7 @@ impl Archive {
                 .wait()
                 .map_err(|error| error.naming_setting(&settings))
         })?;
-        CLI.print_info(&format!("archive ended: {} {}\n", reason.by, reason.why));
+        log::announce_end("archive", &reason);
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -3,10 +3,10 @@
 use std::{process::ExitCode, thread, time::Duration};
 
 use crate::{
+    NOTICE,
     admin::{local, output::Progress},
-    cli::commands::CLI,
     node::{NodeError, NodeSettings, ProcessRole, Running, Supervisor, off_pinned_cores},
-    program::settings::SettingsFlags,
+    program::{log, settings::SettingsFlags},
 };
 use clap::Args;
 
@@ -37,8 +37,8 @@ impl Backup {
             builder.add_archive(&settings)?;
             builder.add_backup(&settings)?;
             let running = builder.run(&settings.process)?;
-            CLI.print_info(&format!(
-                "backup in {} and {} on {}: {}, {}\n",
+            log::announce(&format!(
+                "backup in {} and {} on {}: {}, {}",
                 settings.cluster.context.dir.display(),
                 settings.archive.storage.dir.display(),
                 settings.aeron_dir().display(),
@@ -48,7 +48,7 @@ impl Backup {
             off_pinned_cores(&running, || show_progress(&running, &settings));
             running.wait()
         })?;
-        CLI.print_info(&format!("backup ended: {} {}\n", reason.by, reason.why));
+        log::announce_end("backup", &reason);
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -60,11 +60,13 @@ fn show_progress(running: &Running, settings: &NodeSettings) {
     while running.reason().is_none() {
         backup = backup.or_else(|| local::Backup::find(&aeron_dir, Some(cluster_id)).ok());
         match backup.as_ref().map(local::Backup::progress) {
-            Some(Some(text)) => progress.get_or_insert_with(Progress::start).update(|| text),
+            Some(Some(text)) => progress
+                .get_or_insert_with(Progress::start_in_log)
+                .update(|| text),
             Some(None) => {
                 progress = None;
                 if !std::mem::replace(&mut has_caught_up, true) {
-                    CLI.note("the backup follows the cluster's log");
+                    tracing::info!(target: NOTICE, "the backup follows the cluster's log");
                 }
             }
             None => {}

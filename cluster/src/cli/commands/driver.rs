@@ -6,7 +6,7 @@ use std::{env, ffi::OsString, path::Path, process::ExitCode};
 use crate::{
     cli::commands::CLI,
     node::{NodeError, ProcessRole, Supervisor},
-    program::settings::SettingsFlags,
+    program::{log, settings::SettingsFlags},
 };
 use clap::Args;
 use taranis_runtime::signals::signal_number;
@@ -58,18 +58,15 @@ impl Driver {
         let reason = Supervisor::new()?.run(|mut builder| {
             builder.add_driver(&settings)?;
             let running = builder.run(&settings.process)?;
-            CLI.print_info(&format!(
-                "media driver in {}: {}, {}\n",
+            log::announce(&format!(
+                "media driver in {}: {}, {}",
                 settings.aeron_dir().display(),
                 crate::node::settings::cores::describe_threads(&settings),
                 running.backend()
             ));
             running.wait()
         })?;
-        CLI.print_info(&format!(
-            "media driver ended: {} {}\n",
-            reason.by, reason.why
-        ));
+        log::announce_end("media driver", &reason);
         Ok(signal_number(&reason.why).map_or(ExitCode::SUCCESS, ExitCode::from))
     }
 }

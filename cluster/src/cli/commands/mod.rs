@@ -39,7 +39,11 @@ use crate::{
     admin::output::{Cell, Table},
     demo::{DemoError, auction},
     node::NodeError,
-    program::{CliOutput, log::begin_logging, member_files},
+    program::{
+        CliOutput,
+        log::{begin_logging, log_fault},
+        member_files,
+    },
 };
 use clap::{CommandFactory as _, Parser, Subcommand};
 use tracing_subscriber::filter::LevelFilter;
@@ -154,6 +158,10 @@ pub fn run() -> ExitCode {
         _ => None,
     };
     let log = begin_logging(command.log_level.or(quiet));
+    let has_log = match &command.subcommand {
+        Sub::Archive(archive) => archive.is_server(),
+        other => matches!(other, Sub::Backup(_) | Sub::Driver(_) | Sub::Node(_)),
+    };
     let done = match command.subcommand {
         Sub::Archive(archive) => archive.run(),
         Sub::Auction(auction) => auction.run(),
@@ -188,6 +196,7 @@ pub fn run() -> ExitCode {
     };
     // Flush the log before printing the final message.
     drop(log);
+    let done = if has_log { log_fault(done) } else { done };
     let hints = done.as_ref().err().map(stat::other_drivers);
     let status = CLI.report_result(done, NodeError::is_config_error);
     for hint in hints.iter().flatten() {

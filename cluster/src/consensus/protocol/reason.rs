@@ -67,6 +67,8 @@ pub enum Reason {
     InactiveQuorum,
     /// The leader has been silent for its heartbeat timeout.
     LeaderSilent,
+    /// The leader's machine refuses datagrams, and the leader has not answered a probe (spec 09 §19.4 N).
+    LeaderPortClosed,
     /// The leader's log stream has ended.
     LogEnded,
     /// This node has transferred its leadership to another member.
@@ -141,6 +143,7 @@ impl Reason {
             Self::Deposed => "greater term or promise seen",
             Self::InactiveQuorum => "inactive follower quorum",
             Self::LeaderSilent => "leader heartbeat timeout",
+            Self::LeaderPortClosed => "the leader's port is closed",
             Self::LogEnded => "log disconnected from leader",
             Self::HandedOver => "leadership handed over",
             Self::Called => "called to lead",

@@ -83,7 +83,7 @@ pub(super) fn tick(following: &mut Following, turn: &mut StepContext<'_>) -> Opt
         // As after the end of its log, no canvass or ballot waits for that leader.
         turn.common.gracefully_closed_leader = Some(following.leader);
         turn.common.leader_update_ns = None;
-        return Some(turn.enter_init(Code::Closed, Reason::LeaderSilent));
+        return Some(turn.enter_init(Code::Closed, Reason::LeaderPortClosed));
     }
     if now_ns >= suspicion.probe_ns {
         let probe_ns = now_ns + (turn.facts.settings.leader_heartbeat_interval_ns / PROBES).max(1);

@@ -12,7 +12,7 @@ use super::{
     Awaited, Entry, Roster, RosterVersion, Sender, Standing, Stored,
     membership::{Action, Options},
 };
-use crate::consensus::identity::Identity;
+use crate::{ROUTINE_WAIT_NS, consensus::identity::Identity};
 
 /// The shortest time for which a lone founder listens. Members send to each other once per heartbeat
 /// interval, and the rest is for the handshakes of their drivers.
@@ -42,6 +42,7 @@ pub(crate) struct Founding {
     blank: Vec<(i32, i64)>,
     /// The cluster of which a node has been heard recently, and the time.
     existing: Option<(Identity, i64)>,
+    began_ns: i64,
     /// The time at which the wait began, or was last reported.
     reported_ns: i64,
     /// The file that keeps this node from founding its cluster.
@@ -84,6 +85,7 @@ impl Founding {
             proposal,
             blank: Vec::new(),
             existing: None,
+            began_ns: now_ns,
             reported_ns: now_ns,
             record,
             listens_ns: 0,
@@ -149,7 +151,10 @@ impl Founding {
         }
         if now_ns - self.reported_ns >= options.timeout_ns / 2 {
             self.reported_ns = now_ns;
-            out.extend(self.describe(options).map(Action::Notice));
+            let is_early = now_ns - self.began_ns < ROUTINE_WAIT_NS;
+            let routine = self.describe_first_start(options).filter(|_| is_early);
+            let warning = || self.describe(options).map(Action::Warning);
+            out.extend(routine.map(Action::Notice).or_else(warning));
         }
         None
     }
@@ -159,6 +164,26 @@ impl Founding {
         let entries = self.proposal.iter().flat_map(|it| &it.entries);
         let others = entries.filter(|it| !it.is_voter).map(Entry::id);
         others.filter(|id| self.blank.iter().all(|(blank, _)| blank != id))
+    }
+
+    /// Describes a wait that ends by itself once all members of a new cluster run.
+    fn describe_first_start(&self, options: &Options) -> Option<String> {
+        if self.record.is_some() || self.existing.is_some() || self.is_alone() {
+            return None;
+        }
+        if self.proposal.is_some() {
+            let awaited: Vec<_> = self.awaited().collect();
+            return Some(format!(
+                "this node founds its cluster once the members {awaited:?} run on empty directories"
+            ));
+        }
+        let is_other_member =
+            |id: &i32| *id != options.own.id && options.configured.get(*id).is_some();
+        let founder = options.founder.filter(is_other_member)?;
+        Some(format!(
+            "this node has no data, and waits for its cluster. If that is new, member {founder} founds \
+             it as soon as all members run"
+        ))
     }
 
     fn describe(&self, options: &Options) -> Option<String> {

@@ -53,8 +53,10 @@ pub(crate) enum Action {
     HandOver {
         to: i32,
     },
-    /// Tell the operator.
+    /// Tell the operator of a wait that is routine so far.
     Notice(String),
+    /// Tell the operator to act.
+    Warning(String),
     /// Stop for good, because the cluster has removed this member.
     Leave,
 }
@@ -289,7 +291,7 @@ impl Membership {
             self.trailers.record(id, Some(sender), view.now_ns);
         } else if listed != member && self.options.reach_of(id) != Some(member) {
             let (theirs, ours) = (member.show(), listed.show());
-            return self.actions.push_back(Action::Notice(format!(
+            return self.actions.push_back(Action::Warning(format!(
                 "a node asks to join as `{theirs}`, but that member is `{ours}`. Correct its \
                  settings, or run `taranis cluster move {theirs}` on the leader"
             )));
@@ -300,7 +302,7 @@ impl Membership {
         // The election forgets the wiped members whenever it begins to canvass.
         self.inform_election(view, self.wiped.contains(&id));
         let notice = self.obstacle_for(id, committed, view);
-        self.actions.extend(notice.map(Action::Notice));
+        self.actions.extend(notice.map(Action::Warning));
     }
 
     /// Returns what the operator must decide before the sender of a `Hello` can follow a leader.
@@ -390,7 +392,7 @@ impl Membership {
         let expected = (self.stored.roster().map(|it| it.identity)).or(self.identity);
         if let Some(ours) = expected.filter(|ours| *ours != roster.identity) {
             let theirs = roster.identity;
-            return self.actions.push_back(Action::Notice(format!(
+            return self.actions.push_back(Action::Warning(format!(
                 "a roster of cluster {theirs} is ignored, because this node belongs to {ours}"
             )));
         }
@@ -418,7 +420,7 @@ impl Membership {
             .is_none_or(|entry| entry.member != *own)
         {
             let (identity, own) = (roster.identity, own.show());
-            return self.actions.push_back(Action::Notice(format!(
+            return self.actions.push_back(Action::Warning(format!(
                 "the roster of cluster {identity} does not list this node. Run \
                  `taranis cluster add {own} --voter` on the leader, without that flag for a learner, or \
                  `move` if the member has new endpoints"

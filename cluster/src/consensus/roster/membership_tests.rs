@@ -124,7 +124,7 @@ fn voters_that_lack_committed_data_name_its_holder_and_both_choices_09_19_4_k13(
         actions(&mut membership)
             .into_iter()
             .find_map(|action| match action {
-                Action::Notice(text) => Some(text),
+                Action::Warning(text) => Some(text),
                 _ => None,
             })
     };
@@ -138,6 +138,23 @@ fn voters_that_lack_committed_data_name_its_holder_and_both_choices_09_19_4_k13(
     ] {
         assert!(text.contains(expected), "{text}");
     }
+}
+
+#[test]
+fn the_wait_for_a_founder_is_a_notice_at_first_and_then_a_warning() {
+    let mut membership = started(incarnation(1), Standing::Blank);
+    membership.options.founder = Some(0);
+    let mut reports_at = |now_ns| {
+        membership.poll(&view_at(now_ns));
+        format!("{:?}", actions(&mut membership))
+    };
+    let early = reports_at(crate::ROUTINE_WAIT_NS / 2);
+    assert!(
+        early.contains("Notice(") && !early.contains("force"),
+        "{early}"
+    );
+    let late = reports_at(crate::ROUTINE_WAIT_NS);
+    assert!(late.contains("Warning(\"no member of a cluster"), "{late}");
 }
 
 #[test]

@@ -334,7 +334,10 @@ fn perform_all(world: &mut World, index: usize) {
                 world.kill(index, false);
                 world.rosters.iter_mut().for_each(|it| it.departures += 1);
             }
-            Action::Connect | Action::UpdateLogDestinations | Action::Notice(_) => {}
+            Action::Connect
+            | Action::UpdateLogDestinations
+            | Action::Notice(_)
+            | Action::Warning(_) => {}
         }
     }
 }

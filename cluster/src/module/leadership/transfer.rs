@@ -13,6 +13,7 @@
 use taranis_runtime::clock::Now;
 
 use crate::{
+    NOTICE,
     consensus::{
         codecs::transfer::GetReady,
         lateness::Obstacle,
@@ -236,7 +237,12 @@ impl Transfers {
     fn refuse(&mut self, to: Option<i32>, why: String, needs: &mut TransfersNeeds<'_>) {
         self.0 = None;
         needs.counters.set_toggle(Toggle::Neutral);
-        needs.faults.report(ModuleError::NotHandedOver { to, why });
+        if needs.control.has(Activity::Leaving) {
+            // The others may be stopping too. If not, they elect a leader.
+            tracing::info!(target: NOTICE, "member {} stops without a successor: {why}", needs.own.id);
+        } else {
+            needs.faults.report(ModuleError::NotHandedOver { to, why });
+        }
     }
 
     fn advance(&mut self, needs: &mut TransfersNeeds<'_>) {

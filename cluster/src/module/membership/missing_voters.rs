@@ -1,7 +1,7 @@
 //! The problems of a leader whose cluster lacks voters.
 
 use crate::{
-    consensus::roster::Roster,
+    consensus::roster::{Roster, Wanted},
     module::monitoring::problem::{Cause, Problem, id_set},
 };
 
@@ -10,6 +10,17 @@ pub(crate) fn awaited_problem(roster: &Roster) -> Option<Problem> {
     let ids = roster.awaited.ids().iter().copied();
     let absent = ids.filter(|id| roster.voters().all(|voter| voter != *id));
     (!roster.awaited.is_empty()).then(|| Cause::VotersAwaited.with(id_set(absent)))
+}
+
+/// Returns whether the voters survive fewer failures than the wanted ones would. During a replacement they
+/// survive as many, because the old member votes until the new one does.
+fn is_weakened(roster: &Roster) -> bool {
+    let survivable = |voters: usize| voters.saturating_sub(1) / 2;
+    let wanted = roster
+        .entries
+        .iter()
+        .filter(|it| it.wanted == Wanted::Voter);
+    survivable(roster.voters().count()) < survivable(wanted.count())
 }
 
 /// Watches the members that are to vote, and do not, in a cluster that admits clients.
@@ -27,7 +38,7 @@ impl MissingVoters {
         now_ns: i64,
         limit_ns: i64,
     ) -> Option<Problem> {
-        let roster = roster.filter(|it| it.awaited.is_empty());
+        let roster = roster.filter(|it| it.awaited.is_empty() && is_weakened(it));
         let missing = roster.and_then(|it| it.entries.iter().find(|it| it.awaits_promotion()));
         self.since_ns = missing.map(|_| self.since_ns.unwrap_or(now_ns));
         let (entry, since_ns) = missing.zip(self.since_ns)?;

@@ -272,6 +272,11 @@ impl RosterKeeper {
             }
             Action::HandOver { to } => needs.outbox.publish(Event::Demoted { successor: to }),
             Action::Notice(text) => {
+                if self.notices.admit(&text, needs.now.mono_ns).is_some() {
+                    tracing::info!(target: NOTICE, "member {}: {text}", own.id);
+                }
+            }
+            Action::Warning(text) => {
                 if let Some(again) = self.notices.admit(&text, needs.now.mono_ns) {
                     let text: String = text.chars().filter(|it| !it.is_control()).collect();
                     tracing::warn!("member {}: {text}{again}", own.id);
@@ -296,7 +301,7 @@ impl RosterKeeper {
         let listed = roster.entry(needs.own.id).map(|it| &it.member);
         let due_ns = needs.now.mono_ns + MOVE_TIMEOUT_NS;
         self.other_entry = (listed.filter(|it| *it != needs.own)).map(|it| (it.clone(), due_ns));
-        if !needs.members.has_entries_of(&roster) {
+        if !needs.members.has_roles_of(&roster) {
             let (id, summary) = (needs.own.id, roster.summary());
             tracing::info!(target: NOTICE, "member {id} has the roster with {summary}");
         }

@@ -4,7 +4,7 @@ use super::{
     counters::ModuleCounters,
     problem::{Area, Problem},
 };
-use crate::NOTICE;
+use crate::{NOTICE, ROUTINE_WAIT_NS};
 
 /// How long something must make no progress before it is a problem.
 pub(crate) const STALL_NS: i64 = 3_000_000_000;
@@ -20,6 +20,9 @@ pub(crate) struct Alarm {
     /// The problem that the log has reported and not withdrawn.
     logged: Option<Problem>,
     logged_ns: i64,
+    /// The time since which the log has reported the cause of `logged`.
+    since_ns: i64,
+    has_warned: bool,
 }
 
 impl Alarm {
@@ -30,6 +33,8 @@ impl Alarm {
             shown: None,
             logged: None,
             logged_ns: i64::MIN,
+            since_ns: 0,
+            has_warned: false,
         }
     }
 
@@ -47,7 +52,7 @@ impl Alarm {
     }
 
     /// Publishes the present problem, or that there is none. Returns whether it has logged one. A
-    /// problem that comes and goes is logged once per `STALL_NS` at most.
+    /// problem that comes and goes is logged once per `STALL_NS` at most. A routine one is a notice at first.
     pub(crate) fn show(
         &mut self,
         problem: Option<Problem>,
@@ -57,7 +62,8 @@ impl Alarm {
         self.publish(problem, counters);
         let member = self.member;
         let Some(problem) = problem else {
-            if self.logged.take().is_some() {
+            self.logged = None;
+            if std::mem::take(&mut self.has_warned) {
                 let area = self.area.name();
                 tracing::info!(target: NOTICE, "member {member} withdraws its warning about {area}");
             }
@@ -68,7 +74,15 @@ impl Alarm {
         let is_due = now_ns >= self.logged_ns.saturating_add(interval_ns);
         if is_due {
             (self.logged, self.logged_ns) = (Some(problem), now_ns);
-            tracing::warn!(member, "{problem}");
+            if !is_known {
+                self.since_ns = now_ns;
+            }
+            if problem.is_routine() && now_ns - self.since_ns < ROUTINE_WAIT_NS {
+                tracing::info!(target: NOTICE, member, "{problem}");
+            } else {
+                self.has_warned = true;
+                tracing::warn!(member, "{problem}");
+            }
         }
         is_due
     }

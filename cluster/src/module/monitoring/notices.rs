@@ -1,12 +1,12 @@
 //! One-line log messages about events that are not errors: which member leads, which members are
-//! awaited, and what is being retried.
+//! awaited, and what is being retried. Only a voter that stays silent causes a warning.
 
 use std::{fmt, mem};
 
 use taranis_runtime::log_limiter::LogLimiter;
 
 use crate::{
-    NOTICE,
+    NOTICE, ROUTINE_WAIT_NS,
     consensus::protocol::{Code, Reason},
 };
 
@@ -20,8 +20,7 @@ const AGAIN_NS: i64 = 30 * SECOND_NS;
 #[derive(Debug)]
 pub(crate) struct Notices {
     own: i32,
-    /// Each other member's id, and whether this leader has logged that the member is silent.
-    others: Vec<(i32, bool)>,
+    others: Vec<Other>,
     state: Code,
     leads: bool,
     /// The time at which the election began. `next_ns` is when the wait for the election is next
@@ -32,12 +31,32 @@ pub(crate) struct Notices {
     emit: fn(fmt::Arguments<'_>),
 }
 
+/// What a leader has observed of another member.
+#[derive(Clone, Copy, Debug)]
+struct Other {
+    id: i32,
+    /// The time at which this leader first looked for it.
+    sought_ns: Option<i64>,
+    /// The time at which its silence was logged, and that of the next warning.
+    missed_ns: Option<(i64, i64)>,
+}
+
+impl Other {
+    const fn new(id: i32) -> Self {
+        Self {
+            id,
+            sought_ns: None,
+            missed_ns: None,
+        }
+    }
+}
+
 impl Notices {
     pub(crate) fn new(own: i32, members: &[i32], now_ns: i64) -> Self {
         let others = members.iter().filter(|id| **id != own);
         Self {
             own,
-            others: others.map(|id| (*id, false)).collect(),
+            others: others.copied().map(Other::new).collect(),
             state: Code::Init,
             leads: false,
             began_ns: now_ns,
@@ -48,9 +67,11 @@ impl Notices {
     }
 
     pub(crate) fn set_members(&mut self, members: &[i32]) {
-        let was_missed = |id: i32| self.others.contains(&(id, true));
+        let known = |id: i32| self.others.iter().find(|it| it.id == id).copied();
         let others = members.iter().filter(|id| **id != self.own);
-        self.others = others.map(|id| (*id, was_missed(*id))).collect();
+        self.others = others
+            .map(|id| known(*id).unwrap_or_else(|| Other::new(*id)))
+            .collect();
     }
 
     pub(crate) fn on_elected(&mut self, leader: i32, term: i64) {
@@ -71,7 +92,9 @@ impl Notices {
             reason.is_failure() || matches!(reason, Reason::Refused | Reason::BallotTimeout);
         if from == Code::Closed {
             self.leads = false;
-            self.others.iter_mut().for_each(|other| other.1 = false);
+            self.others
+                .iter_mut()
+                .for_each(|it| *it = Other::new(it.id));
             (self.began_ns, self.next_ns) = (now_ns, now_ns.saturating_add(TIMEOUT_NS));
             (self.emit)(format_args!(
                 "member {own} begins an election: {}",
@@ -94,23 +117,45 @@ impl Notices {
         }
     }
 
-    /// Logs which members are missing. `is_there` returns whether a member has recently sent a
-    /// message.
+    /// Logs which members a leader misses. `is_there` returns whether a member has sent a message within
+    /// `timeout_ns`. One that has never been heard gets that long too.
+    pub(crate) fn look_as_leader(
+        &mut self,
+        (now_ns, timeout_ns): (i64, i64),
+        is_there: impl Fn(i32) -> bool,
+        is_voter: impl Fn(i32) -> bool,
+    ) {
+        let own = self.own;
+        for other in self.others.iter_mut().filter(|_| self.leads) {
+            let (id, sought_ns) = (other.id, *other.sought_ns.get_or_insert(now_ns));
+            match (&mut other.missed_ns, is_there(id)) {
+                (None, false) if now_ns - sought_ns >= timeout_ns => {
+                    other.missed_ns = Some((now_ns, now_ns + ROUTINE_WAIT_NS));
+                    (self.emit)(format_args!(
+                        "member {own} goes on without member {id}, which is silent"
+                    ));
+                }
+                (Some((since_ns, due_ns)), false) if now_ns >= *due_ns && is_voter(id) => {
+                    *due_ns = now_ns + AGAIN_NS;
+                    tracing::warn!(
+                        "member {own} has not heard member {id} for {} s, so the cluster survives \
+                         fewer failures; start that member, or replace it",
+                        (now_ns - *since_ns + timeout_ns) / SECOND_NS
+                    );
+                }
+                (Some(_), true) => {
+                    other.missed_ns = None;
+                    (self.emit)(format_args!("member {own} hears member {id} again"));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Logs whom an election waits for. `is_there` returns whether a member has recently sent a message.
     pub(crate) fn look(&mut self, now_ns: i64, is_there: impl Fn(i32) -> bool) {
         let own = self.own;
-        if self.leads {
-            for (id, is_missed) in &mut self.others {
-                match (mem::replace(is_missed, !is_there(*id)), *is_missed) {
-                    (false, true) => (self.emit)(format_args!(
-                        "member {own} goes on without member {id}, which is silent"
-                    )),
-                    (true, false) => {
-                        (self.emit)(format_args!("member {own} hears member {id} again"))
-                    }
-                    _ => {}
-                }
-            }
-        } else if self.state != Code::Closed && now_ns >= self.next_ns {
+        if !self.leads && self.state != Code::Closed && now_ns >= self.next_ns {
             self.next_ns = now_ns.saturating_add(AGAIN_NS);
             let (seconds, state) = ((now_ns - self.began_ns) / SECOND_NS, self.state.name());
             let whom = self.awaited(is_there);
@@ -121,8 +166,8 @@ impl Notices {
     }
 
     fn awaited(&self, is_there: impl Fn(i32) -> bool) -> String {
-        let silent = self.others.iter().filter(|(id, _)| !is_there(*id));
-        let silent: Vec<_> = silent.map(|(id, _)| format!("member {id}")).collect();
+        let silent = self.others.iter().filter(|it| !is_there(it.id));
+        let silent: Vec<_> = silent.map(|it| format!("member {}", it.id)).collect();
         match self.state {
             Code::Init | Code::LeaderReplay | Code::LeaderInit | Code::FollowerReplay => {
                 "its archive and services".to_owned()
@@ -173,7 +218,9 @@ mod tests {
                 60 => notices.on_enter(now_ns, Code::Init, Reason::HandedOver),
                 _ => {}
             }
-            notices.look(now_ns, |id| (25 * i64::from(id)..70).contains(&second));
+            let is_there = |id| (25 * i64::from(id)..70).contains(&second);
+            notices.look(now_ns, is_there);
+            notices.look_as_leader((now_ns, 3 * SECOND_NS), is_there, |_| true);
         }
         assert_eq!(
             LINES.take(),

@@ -193,6 +193,14 @@ impl Problem {
         )
     }
 
+    /// Returns whether a first start or a change of members has this problem for a while.
+    pub(crate) fn is_routine(self) -> bool {
+        matches!(
+            self.cause(),
+            Some(Cause::VotersAwaited | Cause::VoterMissing)
+        )
+    }
+
     /// Returns the cause, if this release knows it.
     pub(crate) fn cause(self) -> Option<Cause> {
         let mut causes = CAUSES.into_iter().map(|(cause, ..)| cause);
@@ -304,8 +312,8 @@ impl fmt::Display for Problem {
             ),
             Cause::VoterMissing => write!(
                 f,
-                "member {detail} does not vote yet, so the cluster survives fewer failures; see \
-                 that member's health"
+                "member {detail} does not vote yet, so the cluster survives fewer failures than \
+                 planned; see that member's health"
             ),
             Cause::HistoryDiffers => write!(
                 f,

@@ -160,7 +160,8 @@ impl Opening<'_> {
                 "{dir} is empty, but {} shows that member {id} has a cluster, so it joins that one",
                 file.display()
             ),
-            (Condition::Founder, _) => tracing::warn!(
+            (Condition::Founder, _) => tracing::info!(
+                target: crate::NOTICE,
                 "{dir} is empty, so member {id} founds a new cluster unless it finds that it has one"
             ),
             (Condition::LacksData, Some(Evidence::File(file))) => tracing::warn!(

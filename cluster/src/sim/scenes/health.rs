@@ -95,6 +95,22 @@ fn no_member_is_healthy_while_the_network_drops_the_long_datagrams_of_the_log() 
 }
 
 #[test]
+fn a_leader_warns_of_a_voter_only_once_it_has_stayed_away_for_a_minute() {
+    let (mut stage, leader) = start_patient();
+    let (messages, dead) = (Messages::capture(), (leader + 1) % 3);
+    stage.kill(dead);
+    stage.run_for(60 * SECOND_NS);
+    messages.assert_logged(None, &format!("goes on without member {dead}"));
+    assert_eq!(messages.warnings(), [""; 0]);
+    stage.run_for(15 * SECOND_NS);
+    let [warning] = &messages.warnings()[..] else {
+        panic!("expected one warning");
+    };
+    let expected = format!("has not heard member {dead} for 70 s");
+    assert!(warning.contains(&expected), "{warning}");
+}
+
+#[test]
 fn a_leader_with_a_stalled_disk_names_its_archive() {
     let (mut stage, leader) = start_patient();
     stage.stall_disk(leader, 2 * REPORT_NS);

@@ -36,6 +36,21 @@ fn a_backup_follows_the_log_whatever_its_channels_set() {
 }
 
 #[test]
+fn a_backup_warns_once_it_has_had_no_source_for_a_minute() {
+    let (mut stage, _) = backed_up(from_leader);
+    let messages = Messages::capture();
+    stage.kill_each(ALL);
+    stage.pass(50 * SECOND_NS);
+    messages.assert_not_logged("has copied from no member");
+    stage.pass(50 * SECOND_NS);
+    let warnings = messages.warnings().join("\n");
+    assert!(
+        warnings.contains("has copied from no member for 60 s"),
+        "{warnings}"
+    );
+}
+
+#[test]
 fn a_backup_that_has_copied_nothing_is_at_position_zero() {
     let mut stage = Stage::new(1);
     stage.start_backup();
