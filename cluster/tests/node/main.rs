@@ -46,6 +46,8 @@ mod remount;
 mod restart;
 mod restore;
 mod roster;
+#[cfg(feature = "encryption")]
+mod routines;
 mod sessions;
 mod silent_clients;
 mod slow_callbacks;
