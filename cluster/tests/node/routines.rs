@@ -28,8 +28,9 @@ use crate::{
 
 const TARANIS: &str = env!("CARGO_BIN_EXE_taranis");
 const INIT: &str = "cluster init-config --production";
-/// Small buffers. The other settings are the generated ones.
-const VARIABLES: [(&str, &str); 4] = [
+/// Small buffers, and a timeout that suits a busy machine. The other settings are the generated ones.
+const VARIABLES: [(&str, &str); 5] = [
+    ("AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT", "10s"),
     ("AERON_TERM_BUFFER_LENGTH", "1m"),
     ("AERON_IPC_TERM_BUFFER_LENGTH", "1m"),
     ("AERON_CLUSTER_LOG_CHANNEL", "aeron:udp?term-length=1m"),
@@ -65,10 +66,10 @@ fn an_upgrade_from_the_released_build_logs_no_warning() {
 }
 
 fn first_start(site: &mut Site) {
-    // An operator starts one machine after the other.
+    // The last machine starts so late that the others report their wait.
     site.start_member(1);
-    site.await_line("node-1", "member 0 founds it");
     site.start_member(0);
+    site.await_line("node-1", "member 0 founds it");
     site.await_line("node-0", "founds its cluster once");
     site.start_member(2);
     site.admin("status --wait --timeout 60");

@@ -231,17 +231,6 @@ pub enum ModuleError {
         /// The log position of the snapshot.
         log_position: i64,
     },
-    /// Services did not join a log in time, and the node continues without them.
-    #[error(
-        "this node goes on without serviceId={}, which has not reached log position {log_position}: the service will catch up from the archive",
-        ids(services)
-    )]
-    ServicesLate {
-        /// The ids of the late services.
-        services: Vec<i32>,
-        /// The start position of the log.
-        log_position: i64,
-    },
     /// A service of this leader has stalled, so the leadership goes to another member.
     #[error(
         "this leader's log has waited {waited_ms} ms: serviceId={service_id} stands still at log position {log_position}. Transferring the leadership"

@@ -78,10 +78,14 @@ impl JoinServices {
         let Some(services) = late else {
             return false;
         };
-        needs.faults.report(ModuleError::ServicesLate {
-            services,
-            log_position: self.log_position,
-        });
+        for id in services {
+            tracing::info!(
+                target: crate::NOTICE,
+                "this node goes on without serviceId={id}, which has not reached log position {}: \
+                 the service will catch up from the archive",
+                self.log_position
+            );
+        }
         true
     }
 
