@@ -534,7 +534,7 @@ impl Site {
             .map(|it| it.unwrap().path());
         assert_eq!(
             files.filter(|it| it.is_file()).collect::<Vec<_>>(),
-            [Path::new(""); 0]
+            Vec::<PathBuf>::new()
         );
     }
 
