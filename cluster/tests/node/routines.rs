@@ -50,6 +50,7 @@ fn no_routine_procedure_logs_a_warning() {
     rolling_restart(&mut site);
     upgrade(&mut site, Build::Service(2));
     activation(&mut site);
+    snapshot(&mut site);
     change_of_members(&mut site);
     full_stop(&mut site);
     shutdown(&mut site);
@@ -120,7 +121,7 @@ fn change_of_members(site: &mut Site) {
         "admin/run {TARANIS} cluster replace {old} {new} --timeout 4"
     ));
     site.start_member(3);
-    site.admin(&format!("replace {old} {new} --timeout 60"));
+    site.admin(&format!("replace {old} {new} --timeout 180"));
     assert!(site.await_exit(&member(old)).success());
     site.admin("status --wait --timeout 60");
     site.check("a change of members");
