@@ -108,6 +108,3 @@ pub mod timings;
 /// The `tracing` target for events that are not errors but that an operator should see, such as a
 /// change of leader, a wait for another member, or a retry. Its events have the level `info`.
 pub(crate) const NOTICE: &str = "taranis_cluster::notice";
-
-/// How long a member may be absent, as during a restart or a first start, before the log warns of that.
-pub(crate) const ROUTINE_WAIT_NS: i64 = 60_000_000_000;

@@ -19,7 +19,8 @@ use super::{
     start::{Connected, Contexts, Starting},
 };
 use crate::{
-    NOTICE, ROUTINE_WAIT_NS,
+    NOTICE,
+    consensus::ROUTINE_WAIT_NS,
     storage::{mark::ClusterMark, record::RecordWriter, recording_log::RecordingLog},
 };
 

@@ -28,3 +28,6 @@ pub mod term_history;
 pub(crate) mod time_unit;
 pub(crate) mod types;
 pub(crate) mod versions;
+
+/// How long a member may be absent, as during a restart or a first start, before the log warns of that.
+pub(crate) const ROUTINE_WAIT_NS: i64 = 60_000_000_000;

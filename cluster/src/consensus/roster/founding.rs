@@ -12,7 +12,7 @@ use super::{
     Awaited, Entry, Roster, RosterVersion, Sender, Standing, Stored,
     membership::{Action, Options},
 };
-use crate::{ROUTINE_WAIT_NS, consensus::identity::Identity};
+use crate::consensus::{ROUTINE_WAIT_NS, identity::Identity};
 
 /// The shortest time for which a lone founder listens. Members send to each other once per heartbeat
 /// interval, and the rest is for the handshakes of their drivers.

@@ -148,12 +148,12 @@ fn the_wait_for_a_founder_is_a_notice_at_first_and_then_a_warning() {
         membership.poll(&view_at(now_ns));
         format!("{:?}", actions(&mut membership))
     };
-    let early = reports_at(crate::ROUTINE_WAIT_NS / 2);
+    let early = reports_at(crate::consensus::ROUTINE_WAIT_NS / 2);
     assert!(
         early.contains("Notice(") && !early.contains("force"),
         "{early}"
     );
-    let late = reports_at(crate::ROUTINE_WAIT_NS);
+    let late = reports_at(crate::consensus::ROUTINE_WAIT_NS);
     assert!(late.contains("Warning(\"no member of a cluster"), "{late}");
 }
 

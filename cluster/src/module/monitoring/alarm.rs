@@ -4,7 +4,7 @@ use super::{
     counters::ModuleCounters,
     problem::{Area, Problem},
 };
-use crate::{NOTICE, ROUTINE_WAIT_NS};
+use crate::{NOTICE, consensus::ROUTINE_WAIT_NS};
 
 /// How long something must make no progress before it is a problem.
 pub(crate) const STALL_NS: i64 = 3_000_000_000;

@@ -6,8 +6,11 @@ use std::{fmt, mem};
 use taranis_runtime::log_limiter::LogLimiter;
 
 use crate::{
-    NOTICE, ROUTINE_WAIT_NS,
-    consensus::protocol::{Code, Reason},
+    NOTICE,
+    consensus::{
+        ROUTINE_WAIT_NS,
+        protocol::{Code, Reason},
+    },
 };
 
 const SECOND_NS: i64 = 1_000_000_000;

@@ -136,7 +136,7 @@ fn refuse_ambiguous(file: &Path, bytes: &[u8], entries: &[Entry]) -> Result<(), 
         let is_utf_8 = !other.value.contains([char::REPLACEMENT_CHARACTER, '\0']);
         if is_utf_8 && other.name == entry.name && other.value != entry.value {
             let remedy = match entry.name.to_ascii_lowercase().ends_with("credentials") {
-                true => "Write its other characters as \\uXXXX".to_owned(),
+                true => "Write its other characters as escapes such as \\u00e9".to_owned(),
                 false => format!(
                     "Write {} for UTF-8, or {} for Latin-1",
                     reading(&other.value),
