@@ -40,9 +40,9 @@ fn a_backup_warns_once_it_has_had_no_source_for_a_minute() {
     let (mut stage, _) = backed_up(from_leader);
     let messages = Messages::capture();
     stage.kill_each(ALL);
-    stage.pass(50 * SECOND_NS);
+    stage.pass_seconds(50);
     messages.assert_not_logged("has copied from no member");
-    stage.pass(50 * SECOND_NS);
+    stage.pass_seconds(50);
     let warnings = messages.warnings().join("\n");
     assert!(
         warnings.contains("has copied from no member for 60 s"),
