@@ -1,7 +1,7 @@
 //! Appends a range of another recording of an output stream to an own one. It stores a message only
 //! when the hash after it is confirmed, because a source's checksums may be younger than its damage.
 
-use super::{Base, Extent, Failure, Local, Opening, Reader, Recording, TIMEOUT_NS, Writer};
+use super::{Base, Change, Changes, Extent, Failure, Local, Opening, Reader, Recording, TIMEOUT_NS, Writer};
 use crate::consensus::output::{Cursor, TERM_LENGTH};
 
 /// The length of the records after which one duty cycle stops reading.
@@ -43,6 +43,8 @@ pub(crate) struct VerifiedCopy {
     reached: Option<i64>,
     opening: Option<Opening>,
     writer: Option<Writer>,
+    /// The complete recording, which stays active until it is synced.
+    syncing: Option<(Writer, Changes)>,
     recorded: i64,
     progress_ns: i64,
 }
@@ -69,6 +71,7 @@ impl VerifiedCopy {
             reached: None,
             opening: None,
             writer: None,
+            syncing: None,
             recorded: start,
             progress_ns: now_ns,
         })
@@ -156,15 +159,25 @@ impl VerifiedCopy {
     }
 
     /// Reads and writes a range that ends with the copy. Returns the work count, or `None` once the own
-    /// recording has every whole message of the range.
+    /// recording has every whole message of the range on disk. No replay of the own log makes those again.
     pub(crate) fn fetch(
         &mut self,
         source: &mut Recording<'_>,
         local: &mut Local<'_>,
         goal: Goal,
     ) -> Result<Option<usize>, Failure> {
+        if let Some((_, sync)) = &mut self.syncing {
+            return Ok((!sync.poll(local)?).then_some(0));
+        }
         let work = self.read(source, goal, local.now_ns)?;
-        let is_empty = self.reached.is_some() && self.end() == self.start;
-        Ok((!is_empty && self.write(local, goal)?.is_none()).then_some(work))
+        if self.reached.is_some() && self.end() == self.start {
+            return Ok(None);
+        }
+        if let Some(writer) = self.write(local, goal)? {
+            let sync = Changes::of([Change::Sync(writer.id)]);
+            self.syncing = Some((writer, sync));
+            return Ok(Some(work + 1));
+        }
+        Ok(Some(work))
     }
 }
