@@ -52,6 +52,7 @@ fn no_routine_procedure_logs_a_warning() {
     activation(&mut site);
     snapshot(&mut site);
     change_of_members(&mut site);
+    key_rotation(&mut site);
     full_stop(&mut site);
     shutdown(&mut site);
 }
@@ -63,6 +64,7 @@ fn an_upgrade_from_the_released_build_logs_no_warning() {
     first_start(&mut site);
     snapshot(&mut site);
     upgrade(&mut site, Build::Current);
+    adoption(&mut site);
     shutdown(&mut site);
 }
 
@@ -114,8 +116,7 @@ fn activation(site: &mut Site) {
 
 fn change_of_members(site: &mut Site) {
     let (old, new) = (site.leader(), format!("3,{}", site.host(3)));
-    site.admin(&format!("add {new} --like node-0 --into ."));
-    site.distribute_trust("node-3");
+    site.admin(&format!("add {new}"));
     // The change is pending for some seconds before its member runs.
     site.execute(&format!(
         "admin/run {TARANIS} cluster replace {old} {new} --timeout 4"
@@ -124,8 +125,32 @@ fn change_of_members(site: &mut Site) {
     site.admin(&format!("replace {old} {new} --timeout 180"));
     assert!(site.await_exit(&member(old)).success());
     site.admin("status --wait --timeout 60");
+    site.keys(&format!("revoke {}", member(old)));
+    site.await_lines("and 1 revocations");
     site.check("a change of members");
     site.assert_never_logged("fewer failures");
+}
+
+/// The processes run in the deployment's own directories, so a change needs no distribution.
+fn key_rotation(site: &mut Site) {
+    site.keys("rotate");
+    site.await_lines("this driver's key is now");
+    site.check("a new key for everybody");
+    let revoked = site.keys("revoke --replaced");
+    assert_eq!(revoked.matches("revoked ").count(), 6, "{revoked}");
+    site.await_lines("and 7 revocations");
+    site.check("a key rotation");
+}
+
+/// Gives a cluster whose trust files list its keys an authority, and then signed keys.
+fn adoption(site: &mut Site) {
+    site.run(&format!("{TARANIS} keys adopt --deployment ."));
+    site.await_lines("6 keys, 1 authorities");
+    site.keys("rotate");
+    site.await_lines("this driver's key is now");
+    site.keys("revoke --replaced");
+    site.await_lines("0 keys, 1 authorities and 6 revocations");
+    site.check("an adoption");
 }
 
 /// Stops all machines at once, and starts them again.
@@ -340,6 +365,10 @@ impl Site {
         self.run(&format!("admin/run {TARANIS} cluster {words}"))
     }
 
+    fn keys(&self, words: &str) -> String {
+        self.run(&format!("admin/run {TARANIS} keys {words}"))
+    }
+
     fn leader(&self) -> usize {
         let status = self.admin("status --wait --timeout 60");
         let row = status.lines().find(|it| it.contains(" LEADER "));
@@ -422,21 +451,10 @@ impl Site {
         thread::spawn(move || while requests.write_all(b"hello\n").is_ok() {});
     }
 
-    /// Gives the trust file in the directory `from` to all others, and waits until their processes have read it.
-    fn distribute_trust(&self, from: &str) {
-        let trusted = fs::read_to_string(self.disk.join(from).join("trusted")).unwrap();
-        for name in self.processes.keys().map(String::as_str).chain(["admin"]) {
-            fs::write(self.disk.join("trusted"), &trusted).unwrap();
-            fs::rename(
-                self.disk.join("trusted"),
-                self.disk.join(name).join("trusted"),
-            )
-            .unwrap();
-        }
-        let line = format!("the trust file now has {} keys", trusted.lines().count());
-        self.processes
-            .keys()
-            .for_each(|name| self.await_line(name, &line));
+    /// Waits until every process has logged a line with `part`.
+    fn await_lines(&self, part: &str) {
+        let names = self.processes.keys();
+        names.for_each(|name| self.await_line(name, part));
     }
 
     fn await_exit(&mut self, name: &str) -> ExitStatus {

@@ -1,7 +1,9 @@
 //! Appends a range of another recording of an output stream to an own one. It stores a message only
 //! when the hash after it is confirmed, because a source's checksums may be younger than its damage.
 
-use super::{Base, Change, Changes, Extent, Failure, Local, Opening, Reader, Recording, TIMEOUT_NS, Writer};
+use super::{
+    Base, Change, Changes, Extent, Failure, Local, Opening, Reader, Recording, TIMEOUT_NS, Writer,
+};
 use crate::consensus::output::{Cursor, TERM_LENGTH};
 
 /// The length of the records after which one duty cycle stops reading.

@@ -216,8 +216,8 @@ impl Founding {
                     "no member of a cluster has answered. Check that the members run and can be reached, \
                      that they trust this node's key if they use encryption, and that no other node has \
                      this node's cluster.member_id, and `add` this node if they do not list it. Only if \
-                     the cluster is new, {if_new}. Only after a restore of the whole cluster, run \
-                     `taranis cluster force` with this node's settings"
+                     the cluster is new, {if_new}. Only if all members have lost their data, run \
+                     `taranis cluster restore` on one member"
                 )
             }
             (Some(_), Some((identity, _))) => format!(

@@ -1,7 +1,7 @@
 //! The `taranis cluster` subcommands that give a node, or a gateway, another history.
 
 use std::{
-    fs,
+    env, fs,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -25,7 +25,7 @@ use crate::{
     client::id_record::resume_gateway,
     node::{NodeError, NodeSettings},
     replay::recorded::{RecordedLog, snapshot::time_unit_of},
-    storage::recording_log::layout::FILE_NAME,
+    storage::{recording_log::layout::FILE_NAME, temporary::temporary_directory},
 };
 
 /// The flags of `taranis cluster restore`.
@@ -126,7 +126,7 @@ impl Restore {
 fn former_view(dir: &Path, number: u64) -> Result<TempDir, NodeError> {
     let (former, view) = (
         dir.join(format!("{FORMER_LOG}{number}")),
-        TempDir::new().map_err(system(dir))?,
+        temporary_directory("taranis-restore-", &env::temp_dir()).map_err(system(dir))?,
     );
     fs::copy(&former, view.path().join(FILE_NAME)).map_err(system(&former))?;
     for entry in fs::read_dir(dir).map_err(system(dir))? {

@@ -125,7 +125,7 @@ impl Deployment {
         let like = like.map_or_else(|| self.root.join("client"), Path::to_owned);
         if like.join(NODE_FILE).exists() || like.ends_with(ADMIN) || !like.join(TRUSTED).exists() {
             return Err(refused(format!(
-                "--like {}: expected the directory of a client or a backup. `taranis cluster add` writes that of a member",
+                "--like {}: expected the directory of a client or a backup. `taranis cluster add MEMBER` writes that of a member",
                 quoted(&like)
             )));
         }

@@ -54,7 +54,7 @@ impl DeploymentFlag {
 
     pub(crate) fn open(&self) -> Result<Deployment, NodeError> {
         let missing = "no deployment is named; run the command through admin/run, or add \
-            --deployment with the directory that `taranis cluster init-config` has written";
+            --deployment with the directory that `init-config` has written";
         self.find()?.ok_or_else(|| refused(missing.to_owned()))
     }
 }
@@ -78,7 +78,7 @@ impl Deployment {
         Self::at(root).ok_or_else(|| {
             refused(format!(
                 "{} has neither {ADMIN}/{SCRIPT} nor {TRUSTED}; expected the directory that \
-                 `taranis cluster init-config` has written",
+                 `init-config` has written",
                 quoted(root)
             ))
         })

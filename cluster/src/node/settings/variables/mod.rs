@@ -203,10 +203,15 @@ mod tests {
     }
 
     #[test]
+    fn the_variables_of_the_generated_scripts_cause_no_warning() {
+        let names = ["AERON_CLUSTER_INGRESS_ENDPOINTS", "TARANIS_DEPLOYMENT"];
+        assert!(unused(&names).unwrap().is_empty());
+    }
+
+    #[test]
     fn a_real_property_of_aeron_gets_a_reason_and_no_other_name() {
         for (name, reason) in [
             ("AERON_ARCHIVE_DIR_DELETE_ON_START", "remove the directory"),
-            ("AERON_CLUSTER_INGRESS_ENDPOINTS", "clients"),
             ("AERON_CLUSTER_MESSAGE_TIMEOUT", "clients"),
             ("AERON_CLUSTER_CPU_AFFINITY", "process.consensus_core"),
             ("AERON_DEBUG_SEND_DATA_LOSS_RATE", "netem"),

@@ -169,7 +169,7 @@ impl Install {
 
     fn refusal(&self, conflicts: &[String], is_running: bool) -> NodeError {
         let restart = match is_running && !self.no_start {
-            true => ", which restarts the running node if it needs that",
+            true => ", which also restarts the running node if it needs that",
             false => "",
         };
         refused(format!(
