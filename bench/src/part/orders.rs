@@ -1,5 +1,8 @@
 //! The service and the request of the measurements with an order that has strings and decimals.
 
+use std::marker::PhantomData;
+
+use compact_str::CompactString;
 use rust_decimal::Decimal;
 use taranis::typed::{Context, Data, Service, Typed, encode};
 use taranis_cluster::service::{
@@ -15,14 +18,16 @@ pub(super) const TYPED: u8 = 0xE1;
 /// Like `TYPED`, and sends a second response or a notification of the same length.
 pub(super) const RESPONDED: u8 = 0xE2;
 pub(super) const NOTIFIED: u8 = 0xE3;
+/// Like `TYPED`, with strings that need no allocation.
+pub(super) const INLINE: u8 = 0xE4;
 const ACK_LENGTH: usize = 21;
 
 #[derive(Data)]
-struct Order {
+struct Order<Text> {
     head: Head,
     id: u64,
-    account: String,
-    symbol: String,
+    account: Text,
+    symbol: Text,
     is_buy: bool,
     price: Decimal,
     quantity: Decimal,
@@ -36,10 +41,10 @@ struct Ack {
 }
 
 #[derive(Clone, Default, Data)]
-struct Desk;
+struct Desk<Text>(#[data(skip)] PhantomData<Text>);
 
-impl Service for Desk {
-    type Request = Order;
+impl<Text: Data + Clone + Default + Send + Sync> Service for Desk<Text> {
+    type Request = Order<Text>;
     type Response = Ack;
     type Query = ();
     type Answer = ();
@@ -48,7 +53,7 @@ impl Service for Desk {
     fn apply(
         &mut self,
         context: &mut Context<'_, '_, Self>,
-        order: Order,
+        order: Order<Text>,
     ) -> Result<Ack, Rejection> {
         // The compiler must not leave out the decoding of unused fields.
         let &Order { head, id, .. } = std::hint::black_box(&order);
@@ -77,7 +82,7 @@ pub(super) fn order() -> Vec<u8> {
 
 /// Takes the messages of these measurements.
 #[derive(Default)]
-pub(super) struct Orders(Typed<Desk>);
+pub(super) struct Orders(Typed<Desk<String>>, Typed<Desk<CompactString>>);
 
 impl Orders {
     #[inline]
@@ -91,6 +96,10 @@ impl Orders {
         match kind {
             BYTES => {
                 return Ok(session.send(cluster, message.get(..ACK_LENGTH).unwrap_or(message))?);
+            }
+            INLINE => {
+                let time = cluster.time();
+                return (self.1).on_session_message(cluster, Some(session), time, message);
             }
             RESPONDED => session.send(cluster, &[0; ACK_LENGTH])?,
             _ => {}

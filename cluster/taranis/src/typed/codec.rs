@@ -54,21 +54,23 @@ pub(super) fn decode_state<T: Data>(bytes: &[u8], stack: StackLimit) -> Result<T
 }
 
 /// Decodes all that a reader has, and calls it `what` in an error.
-#[inline]
+#[inline(always)]
 pub(super) fn decode_all<T: Data>(
     mut reader: Reader<'_>,
     what: impl fmt::Display,
 ) -> Result<T, CodecError> {
     let length = reader.rest().len();
     // Decoding changes nothing that a panic could leave incomplete.
-    let read = AssertUnwindSafe(move || reader.value().map(|it| (it, reader.rest().len())));
-    let why = match catch_unwind(read) {
-        Ok(Ok((value, 0))) => return Ok(value),
-        Ok(Ok((_, left))) => format!("{left} are left over"),
-        Ok(Err(invalid)) => invalid.to_string(),
-        Err(_) => "their decoding has panicked".to_owned(),
-    };
-    Err(CodecError::of(length, what, why))
+    match catch_unwind(AssertUnwindSafe(|| reader.value())) {
+        Ok(Ok(value)) if reader.rest().is_empty() => Ok(value),
+        Ok(Ok(_)) => Err(CodecError::of(
+            length,
+            what,
+            format_args!("{} are left over", reader.rest().len()),
+        )),
+        Ok(Err(invalid)) => Err(CodecError::of(length, what, invalid)),
+        Err(_) => Err(CodecError::of(length, what, "their decoding has panicked")),
+    }
 }
 
 impl CodecError {

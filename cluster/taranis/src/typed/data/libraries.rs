@@ -279,3 +279,25 @@ mod of_time {
         |(seconds, nanos)| (nanos.unsigned_abs() < 1_000_000_000).then(|| Self::new(seconds, nanos))
     }
 }
+
+#[cfg(all(test, feature = "compact_str"))]
+#[test]
+fn a_compact_string_has_the_bytes_the_digest_and_the_shape_of_a_string() {
+    use compact_str::CompactString;
+
+    use crate::typed::{Data, decode, digest::of_whole, encode, shape::ShapeBuilder};
+
+    for text in ["", "né", &"x".repeat(24), &"é".repeat(100)] {
+        let (compact, string) = (CompactString::from(text), text.to_owned());
+        let bytes = encode(&string).unwrap();
+        assert_eq!(encode(&compact).unwrap(), bytes);
+        assert_eq!(decode::<CompactString>(&bytes).unwrap(), compact);
+        assert_eq!(
+            of_whole(&compact, 999, &|| true),
+            of_whole(&string, 999, &|| true)
+        );
+    }
+    let [compact, string] =
+        [CompactString::shape, String::shape].map(|it| ShapeBuilder::build(&[it]).to_bytes());
+    assert_eq!(compact, string);
+}

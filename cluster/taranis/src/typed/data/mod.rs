@@ -32,8 +32,9 @@ use super::shape::ShapeBuilder;
 ///
 /// Derive it for a struct or an enum whose fields have it. It is implemented for the numbers, strings, tuples,
 /// arrays, pointers and collections of `std`, and for `Option`, `Result`, `Range`, `Duration` and `Reverse`. The
-/// types of `bytes`, `chrono`, `hashbrown`, `imbl`, `indexmap`, `ordered-float`, `rust_decimal`, `serde_bytes`,
-/// `smallvec`, `time` and `uuid` need the feature with their crate's name. A hash table needs a [`Lookup`] around it.
+/// types of `bytes`, `chrono`, `compact_str`, `hashbrown`, `imbl`, `indexmap`, `ordered-float`, `rust_decimal`,
+/// `serde_bytes`, `smallvec`, `time` and `uuid` need the feature with their crate's name. A hash table needs a
+/// [`Lookup`] around it.
 ///
 /// | `#[data(...)]` | On | Effect |
 /// |---|---|---|
@@ -72,8 +73,8 @@ use super::shape::ShapeBuilder;
     note = "if it is your own type, add `#[derive(taranis::typed::Data)]`",
     note = "a hash table's order differs between members, so wrap it in `taranis::typed::Lookup`, or use an \
             ordered map such as `BTreeMap` or `imbl::OrdMap`",
-    note = "if it is from bytes, chrono, hashbrown, imbl, indexmap, ordered-float, rust_decimal, serde_bytes, \
-            smallvec, time or uuid, turn on the feature of `taranis` with that name",
+    note = "if it is from bytes, chrono, compact_str, hashbrown, imbl, indexmap, ordered-float, rust_decimal, \
+            serde_bytes, smallvec, time or uuid, turn on the feature of `taranis` with that name",
     note = "in place of a clock's instant, store `context.time()`; in place of a lock, a cell or a reference, the \
             value itself; in place of a slab or a slot map, use a map and a counter",
     note = "otherwise store the field as another type with `#[data(via = Type)]`, or leave it out with \

@@ -133,6 +133,27 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// Reads a number without a loop, if it has at most `length_max` bytes, which is up to 9, and 8 bytes are left.
+    #[inline(always)]
+    pub(super) fn long_number(&mut self, length_max: usize) -> Option<u64> {
+        const CONTINUES: u64 = 0x8080_8080_8080_8080;
+        let word = u64::from_le_bytes(*self.rest.first_chunk()?);
+        let ends = !word & CONTINUES;
+        let length = ends.trailing_zeros() as usize / 8 + 1;
+        let (bytes, rest) =
+            (self.rest.split_at_checked(length)).filter(|_| length <= length_max)?;
+        // Close the gaps within each pair of bytes, then between those, and then between the halves.
+        let mut number = word & (ends ^ ends.wrapping_sub(1)) & !CONTINUES;
+        number -= (number & 0x7F00_7F00_7F00_7F00) >> 1;
+        number -= ((number & 0x3FFF_0000_3FFF_0000) >> 2) * 3;
+        number = number & 0x0FFF_FFFF | number >> 32 << 28;
+        if let Some(&ninth) = bytes.get(8) {
+            number |= (ninth < 0x80).then_some(u64::from(ninth))? << 56;
+        }
+        self.rest = rest;
+        Some(number)
+    }
+
     /// Reads the index of a variant.
     #[inline]
     pub fn variant(&mut self) -> Result<u32, Invalid> {
@@ -158,13 +179,21 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a length and that many bytes, which count neither as a level nor as elements.
-    #[inline]
+    #[inline(always)]
     pub(in crate::typed) fn slice(&mut self) -> Result<&'a [u8], Invalid> {
-        let length = self.value()?;
+        let length = match self.short_numbers() {
+            Some([length]) => length.into(),
+            None => self.long_length()?,
+        };
         self.try_take_n(length)
     }
 
-    #[inline]
+    #[inline(never)]
+    fn long_length(&mut self) -> Result<usize, Invalid> {
+        self.value()
+    }
+
+    #[inline(always)]
     pub(super) fn text(&mut self) -> Result<&'a str, Invalid> {
         str::from_utf8(self.slice()?).map_err(|_| Invalid::Value)
     }
@@ -177,7 +206,7 @@ impl<'a> Reader<'a> {
 
     /// Reads a text that another crate is to parse.
     #[cfg(any(feature = "chrono", feature = "rust_decimal"))]
-    #[inline]
+    #[inline(always)]
     pub(super) fn short_slice(&mut self) -> Result<&'a [u8], Invalid> {
         let text = self.slice()?;
         (text.len() <= TEXT_MAX || self.is_before_mark)

@@ -7,12 +7,12 @@ use std::{
 
 use postcard_core::{
     de::{self, Flavor as _},
-    varint::{de_zig_zag_i16, varint_u128, zig_zag_i64, zig_zag_i128},
+    varint::{de_zig_zag_i64, varint_u128, zig_zag_i64, zig_zag_i128},
 };
 
 use taranis_cluster::service::typed::session_of;
 
-use super::{Form, Writer};
+use super::{Form, Invalid, Reader, Writer};
 use crate::{cluster::ClientSession, typed::shape::Primitive};
 
 /// Implements `Data` from the bodies of its functions. Further items may follow them. All of them
@@ -80,15 +80,19 @@ pub(super) fn write_bytes(bytes: &[u8], to: &mut impl Writer) {
     to.bytes(bytes);
 }
 
-/// `$number` is the unsigned number that is written, and `$short` the value that a single byte stands for.
+/// `$number` is the unsigned number that is written, and `$value` its inverse.
 macro_rules! integers {
-    ($($type:ty, $primitive:ident, $take:ident, $number:expr, $short:expr;)*) => {$(
+    ($($type:ty, $primitive:ident, $take:ident, $number:expr, $value:expr;)*) => {$(
         data! {
             impl[] $type,
             |it, to| to.number($number(*it as _)),
             |from, _| match from.short_numbers() {
-                Some([byte]) => Ok($short(byte).into()),
-                None => de::$take(from)?.ok_or(Invalid::Value),
+                Some([byte]) => Ok($value(byte.into()) as Self),
+                // The type has every number of that many bytes.
+                None => match from.long_number(Self::BITS as usize / 7) {
+                    Some(number) => Ok($value(number) as Self),
+                    None => byte_by_byte(from, de::$take),
+                },
             },
             |shapes| shapes.primitive(Primitive::$primitive),
             #[inline]
@@ -98,7 +102,7 @@ macro_rules! integers {
             #[inline]
             fn read_array<const N: usize>(from: &mut Reader<'_>, depth: Depth) -> Result<[Self; N], Invalid> {
                 if let Some(bytes) = from.short_numbers() {
-                    return Ok(bytes.map(|it| $short(it).into()));
+                    return Ok(bytes.map(|it| $value(it.into()) as Self));
                 }
                 let mut items = [0; N];
                 for item in &mut items {
@@ -110,20 +114,24 @@ macro_rules! integers {
     )*};
 }
 
-#[inline]
-fn short_signed(byte: u8) -> i16 {
-    de_zig_zag_i16(byte.into())
+/// Reads a number that is near the end of the bytes, or has the greatest length of its type.
+#[inline(never)]
+fn byte_by_byte<'a, T>(
+    from: &mut Reader<'a>,
+    take: impl FnOnce(&mut Reader<'a>) -> Result<Option<T>, Invalid>,
+) -> Result<T, Invalid> {
+    take(from)?.ok_or(Invalid::Value)
 }
 
 integers! {
-    u16, U16, try_take_u16, identity::<u64>, identity;
-    u32, U32, try_take_u32, identity::<u64>, identity;
-    u64, U64, try_take_u64, identity::<u64>, identity;
-    usize, U64, try_take_usize, identity::<u64>, identity;
-    i16, I16, try_take_i16, zig_zag_i64, short_signed;
-    i32, I32, try_take_i32, zig_zag_i64, short_signed;
-    i64, I64, try_take_i64, zig_zag_i64, short_signed;
-    isize, I64, try_take_isize, zig_zag_i64, short_signed;
+    u16, U16, try_take_u16, identity::<u64>, identity::<u64>;
+    u32, U32, try_take_u32, identity::<u64>, identity::<u64>;
+    u64, U64, try_take_u64, identity::<u64>, identity::<u64>;
+    usize, U64, try_take_usize, identity::<u64>, identity::<u64>;
+    i16, I16, try_take_i16, zig_zag_i64, de_zig_zag_i64;
+    i32, I32, try_take_i32, zig_zag_i64, de_zig_zag_i64;
+    i64, I64, try_take_i64, zig_zag_i64, de_zig_zag_i64;
+    isize, I64, try_take_isize, zig_zag_i64, de_zig_zag_i64;
 }
 
 data! {
@@ -213,6 +221,8 @@ macro_rules! strings {
 }
 
 strings!(String, Box<str>, Rc<str>, Arc<str>);
+#[cfg(feature = "compact_str")]
+strings!(compact_str::CompactString);
 
 macro_rules! non_zero {
     ($($type:ty),*) => {$(
@@ -317,3 +327,34 @@ macro_rules! tuples {
 }
 
 tuples!(A B C D E F G H I J K L M O P Q);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::typed::Data;
+
+    fn compare<T: Data + PartialEq + std::fmt::Debug>(
+        bytes: &[u8],
+        take: impl for<'a> FnOnce(&mut Reader<'a>) -> Result<Option<T>, Invalid>,
+    ) {
+        let [mut own, mut theirs] = [bytes; 2].map(Reader::of_message);
+        assert_eq!(own.value(), byte_by_byte(&mut theirs, take), "{bytes:?}");
+        assert_eq!(own.rest(), theirs.rest(), "{bytes:?}");
+    }
+
+    #[test]
+    fn any_bytes_are_the_number_or_the_error_that_the_library_reads() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        for _ in 0..100_000 {
+            let (continued, length) = (rng.usize(..12), rng.usize(..14));
+            let byte = |at| rng.u8(..) >> rng.u8(..8) | u8::from(at < continued) << 7;
+            let bytes = Vec::from_iter((0..length).map(byte));
+            compare(&bytes, |it| de::try_take_u16(it));
+            compare(&bytes, |it| de::try_take_i16(it));
+            compare(&bytes, |it| de::try_take_u32(it));
+            compare(&bytes, |it| de::try_take_i32(it));
+            compare(&bytes, |it| de::try_take_u64(it));
+            compare(&bytes, |it| de::try_take_i64(it));
+        }
+    }
+}
