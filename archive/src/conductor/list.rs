@@ -14,7 +14,7 @@ use super::{
     store::{CatalogStore, Edit},
 };
 use crate::{
-    catalog::Catalog,
+    catalog::{Catalog, Recording},
     codecs::{
         records::{FindLastMatchingRecordingRequest, ListRecordingSubscriptionsRequest},
         response::RecordingSubscriptionDescriptor,
@@ -88,8 +88,10 @@ impl Listings {
         };
         let count = usize::try_from(request.subscription_count).unwrap_or(0);
         let listed = subscriptions
-            .open()
-            .skip(usize::try_from(request.pseudo_index).unwrap_or(usize::MAX))
+            .candidates(
+                usize::try_from(request.pseudo_index).unwrap_or(usize::MAX),
+                request.channel,
+            )
             .filter(|one| !request.apply_stream_id || one.stream_id() == request.stream_id)
             .filter(|one| one.channel().contains(request.channel));
         let mut sent = 0;
@@ -144,7 +146,7 @@ impl Listings {
                 return true;
             }
             work += 1;
-            session.is_some_and(|session| listing.send_next(store.catalog(), session))
+            session.is_some_and(|session| listing.send_next(store, session))
         });
         work
     }
@@ -152,13 +154,15 @@ impl Listings {
 
 impl Listing {
     /// Sends the next descriptors, and returns whether there is more to list.
-    fn send_next(&mut self, catalog: &Catalog, session: &mut ControlSession) -> bool {
+    fn send_next(&mut self, store: &CatalogStore, session: &mut ControlSession) -> bool {
         if self.left <= 0 {
             session.recording_unknown(self.correlation_id, self.next);
             return false;
         }
         let (mut last, left_before) = (None, self.left);
-        for recording in catalog.from(self.next).take(ENTRIES_PER_TURN) {
+        let catalog = store.catalog();
+        let found = (self.filter.as_ref()).and_then(|(_, part)| store.aliases().find(part));
+        for recording in to_examine(catalog, self.next, found) {
             last = Some(recording.id);
             let mut filter = self.filter.iter();
             if !filter.all(|(stream_id, part)| recording.is_of(*stream_id, part.as_bytes())) {
@@ -184,6 +188,26 @@ impl Listing {
         }
         !is_over
     }
+}
+
+/// Returns the recordings from the id `next` on that a listing examines in one duty cycle. `found` has the ids of all
+/// that can match, if those are known.
+fn to_examine(
+    catalog: &Catalog,
+    next: i64,
+    found: Option<Vec<i64>>,
+) -> impl Iterator<Item = &Recording> {
+    let walked = (catalog.from(next)).take(if found.is_some() { 0 } else { ENTRIES_PER_TURN });
+    let found = found.into_iter().flat_map(move |mut ids| {
+        // The end of a listing names the id after the catalog's last recording.
+        let newest = (0..catalog.next_recording_id())
+            .rev()
+            .take(ENTRIES_PER_TURN);
+        ids.extend(newest.filter(|id| catalog.get(*id).is_some()).take(1));
+        ids.dedup();
+        ids.into_iter().filter(move |id| *id >= next)
+    });
+    walked.chain(found.filter_map(|id| catalog.get(id)))
 }
 
 /// Sends the descriptor of one recording. This is allowed during a listing.

@@ -20,6 +20,7 @@
 //! diagram, `rec-pos` is the recording position counter, and `Progress` is the file in which
 //! positions are saved for crash recovery.
 
+mod aliases;
 mod client;
 mod control_streams;
 mod core;

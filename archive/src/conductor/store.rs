@@ -9,6 +9,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Image;
 
+use super::aliases::AliasIndex;
 use crate::{
     catalog::{
         Catalog, CatalogFile, Changes, Compaction, Mark, Recording, RefusedEdit, Room,
@@ -46,6 +47,8 @@ pub(crate) enum Edit {
 /// The in-memory catalog and its file. Each change of the catalog queues its writes to the file.
 pub(crate) struct CatalogStore {
     catalog: Catalog,
+    /// The original channels of its recordings.
+    aliases: AliasIndex,
     file: CatalogFile,
     unwritten: UnwrittenEdits,
     edits: VecDeque<Edit>,
@@ -53,8 +56,13 @@ pub(crate) struct CatalogStore {
 
 impl CatalogStore {
     pub(super) fn new(catalog: Catalog, file: CatalogFile) -> Self {
+        let mut aliases = AliasIndex::default();
+        for it in catalog.from(0) {
+            aliases.insert(it.id, &it.original_channel);
+        }
         Self {
             catalog,
+            aliases,
             file,
             unwritten: UnwrittenEdits::default(),
             edits: [Edit::Compact].into(),
@@ -63,6 +71,10 @@ impl CatalogStore {
 
     pub(super) fn catalog(&self) -> &Catalog {
         &self.catalog
+    }
+
+    pub(super) fn aliases(&self) -> &AliasIndex {
+        &self.aliases
     }
 
     /// Returns a recording, or the error response for an unknown id.
@@ -106,12 +118,21 @@ impl CatalogStore {
         ids: &[i64],
         edit: impl FnOnce(&mut Catalog) -> Result<C, RefusedEdit>,
     ) -> Result<Mark, Refusal> {
-        for changes in edit(&mut self.catalog)? {
+        self.index(ids, AliasIndex::remove);
+        let edited = edit(&mut self.catalog);
+        self.index(ids, AliasIndex::insert);
+        for changes in edited? {
             self.file.stage(changes);
         }
         let mark = self.mark();
         ids.iter().for_each(|id| self.unwritten.add(*id, mark));
         Ok(mark)
+    }
+
+    fn index(&mut self, ids: &[i64], change: fn(&mut AliasIndex, i64, &str)) {
+        for it in ids.iter().filter_map(|id| self.catalog.get(*id)) {
+            change(&mut self.aliases, it.id, &it.original_channel);
+        }
     }
 
     /// Adds a recording, and returns its id and the mark at which the file has it.

@@ -9,7 +9,7 @@ use taranis_archive::{
 };
 use taranis_transport::log::Shape;
 
-use crate::world::{MS, World};
+use crate::world::{MS, STREAM, World};
 
 const RECORDINGS: usize = 1_500;
 
@@ -73,6 +73,30 @@ fn a_channel_that_no_descriptor_can_hold_is_refused() {
     for refusal in [updated, started] {
         assert!(refusal.contains("has 8172 bytes"), "{refusal}");
     }
+}
+
+#[test]
+fn a_search_for_an_alias_follows_new_channels_purges_and_restarts() {
+    let mut world = World::new(1);
+    let [first, second, last] = ["eur", "euro", "usd"].map(|name| {
+        let channel = format!("aeron:ipc?term-length=64k|alias={name}");
+        world.record_all_on(&channel, [100]).0
+    });
+    let counts = |world: &mut World| {
+        ["alias=eur", "alias=euro", "alias=gbp"].map(|part| {
+            let end = world.refusal(|it| it.list_recordings_for_uri((0, 9), part, STREAM));
+            assert_eq!(end, format!("unknown recording id: {}", last + 1));
+            std::mem::take(&mut world.descriptors)
+        })
+    };
+    assert_eq!(counts(&mut world), [2, 1, 0]);
+    (world.ask(|it| it.update_channel(first, "aeron:ipc?alias=gbp"))).unwrap();
+    assert_eq!(counts(&mut world), [1, 1, 1]);
+    world.ask(|it| it.purge_recording(second)).unwrap();
+    assert_eq!(counts(&mut world), [0, 0, 1]);
+    world.stop_archive_after(0);
+    world.start_archive();
+    assert_eq!(counts(&mut world), [0, 0, 1]);
 }
 
 #[test]

@@ -195,7 +195,7 @@ impl Recordings {
     }
 
     pub(super) fn stop_subscription(&mut self, id: i64) {
-        self.subscriptions.stop_where(|other, _| other == id);
+        self.subscriptions.stop(id);
         self.recorders.stop_where(|other| other == id);
     }
 

@@ -1,6 +1,9 @@
 //! The recording subscriptions, whose images are recorded (07 §4).
 
-use std::{collections::BTreeSet, task::Poll};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    task::Poll,
+};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::idmap::IdMap;
@@ -11,7 +14,7 @@ use taranis_transport::{
 
 use crate::{
     codecs::SourceLocation,
-    conductor::sessions::Sessions,
+    conductor::{aliases::AliasIndex, sessions::Sessions},
     control::{ClientRequest, channel},
     error::{ErrorCode, Refusal},
     replication::Overlap,
@@ -44,6 +47,10 @@ pub(crate) struct RecordingOrder {
 pub(crate) struct Subscriptions {
     entries: IdMap<Entry>,
     watched: BTreeSet<i64>,
+    /// The newest subscription of each stream, by its key.
+    newest: BTreeMap<String, i64>,
+    /// The stripped channels.
+    aliases: AliasIndex,
     /// The number that the image handlers of each subscription know it by, with its id.
     ids: IdMap<i64>,
     next_number: i64,
@@ -58,6 +65,8 @@ impl Default for Subscriptions {
         Self {
             entries: IdMap::new(),
             watched: BTreeSet::new(),
+            newest: BTreeMap::new(),
+            aliases: AliasIndex::default(),
             ids: IdMap::new(),
             next_number: 0,
             changes: unbounded(),
@@ -121,7 +130,7 @@ impl Entry {
         !self.is_adding()
             && !self.is_stopped
             && self.awaited <= 0
-            && self.unrecorded.is_empty()
+            && self.unrecorded.iter().all(is_drained)
             && self.compared.is_none()
     }
 
@@ -194,6 +203,10 @@ fn has_ended(image: &Image) -> bool {
     image.info().end_of_stream_position() < i64::MAX
 }
 
+fn is_drained(image: &Image) -> bool {
+    image.position() >= image.info().end_of_stream_position()
+}
+
 impl Subscriptions {
     /// Asks the driver for a subscription, and returns its id. The request is answered once the
     /// driver has responded.
@@ -228,6 +241,8 @@ impl Subscriptions {
         };
         let pending = aeron.async_add_subscription(&recorded.to_string(), stream_id, handlers)?;
         let id = pending.registration_id();
+        self.newest.insert(key.clone(), id);
+        self.aliases.insert(id, &stripped);
         let entry = Entry {
             order: RecordingOrder {
                 client_request,
@@ -273,8 +288,7 @@ impl Subscriptions {
     }
 
     fn find_key(&self, key: &str) -> Option<i64> {
-        let mut entries = self.entries.iter();
-        entries.find_map(|(id, one)| (one.key == key && !one.is_stopped).then_some(id))
+        self.newest.get(key).copied().filter(|id| self.is_open(*id))
     }
 
     pub(crate) fn order(&self, id: i64) -> Option<&RecordingOrder> {
@@ -296,10 +310,32 @@ impl Subscriptions {
         self.entries.get(id)?.added()
     }
 
-    /// Returns the open subscriptions that the driver has added, in the order of their creation.
-    pub(crate) fn open(&self) -> impl Iterator<Item = &Subscription> {
-        let open = self.entries.values().filter(|one| !one.is_stopped);
-        open.filter_map(Entry::added)
+    /// Returns the open subscriptions that the driver has added, in the order of their creation and without the first
+    /// `skipped`. It may leave out those whose channels lack `part`.
+    pub(crate) fn candidates(
+        &self,
+        skipped: usize,
+        part: &str,
+    ) -> impl Iterator<Item = &Subscription> {
+        let found = self.aliases.find(part).filter(|_| skipped == 0);
+        let walked = found
+            .is_none()
+            .then(|| self.entries.values())
+            .into_iter()
+            .flatten();
+        let found = found
+            .into_iter()
+            .flatten()
+            .filter_map(|id| self.entries.get(id));
+        let open = walked.chain(found).filter(|one| !one.is_stopped);
+        open.filter_map(Entry::added).skip(skipped)
+    }
+
+    pub(super) fn stop(&mut self, id: i64) {
+        if let Some(entry) = self.entries.get_mut(id) {
+            entry.is_stopped = true;
+            self.watched.insert(id);
+        }
     }
 
     /// Stops the matching subscriptions, and returns whether one of them was open.
@@ -363,10 +399,14 @@ impl Subscriptions {
         let count = self.entries.len();
         self.watched.retain(|&id| {
             let is_over = |one: &&Entry| one.is_stopped && !one.is_adding() && !is_in_use(id);
-            let Some(number) = self.entries.get(id).filter(is_over).map(|it| it.number) else {
+            let Some(one) = self.entries.get(id).filter(is_over) else {
                 return true;
             };
-            self.ids.remove(number);
+            if self.newest.get(&one.key) == Some(&id) {
+                self.newest.remove(&one.key);
+            }
+            self.aliases.remove(id, &one.order.stripped);
+            self.ids.remove(one.number);
             self.entries.remove(id);
             false
         });
