@@ -3,8 +3,9 @@
 //! A sample is the last log entry of a duty cycle. Each stage ends in the first duty cycle of the
 //! consensus module that sees its position reached, and the next stage begins there.
 //!
-//! One sample in each millisecond counts in the histograms. Others are taken while none is on its way, so that no slow
-//! commit goes unnoticed. Those end with their commit, because a duty cycle for their last stage would cost too much.
+//! One sample in each millisecond counts in the histograms, also while earlier ones wait. A long stall would otherwise
+//! count no more than one fast commit. Others are taken while none is on its way, so that no slow commit goes
+//! unnoticed. Those end with their commit, because a duty cycle for their last stage would cost too much.
 
 use std::collections::VecDeque;
 
@@ -14,13 +15,17 @@ use taranis_runtime::{
     mem::counters::ReadableCounter,
 };
 
-use super::statistics::{SAMPLE_INTERVAL_NS, SAMPLES_MAX};
+use super::statistics::CommitLatency;
 use crate::{
     consensus::protocol::Common,
     module::{component::Resources, services::replays::subscribers, sessions::LastMessage},
     timings::{Timings, stages::StageCounts},
 };
 
+/// The minimum interval between two samples that count in the histograms.
+const SAMPLE_INTERVAL_NS: i64 = 1_000_000;
+/// The maximum number of samples that are on their way.
+const SAMPLES_MAX: usize = 1_024;
 /// An earlier arrival is no timestamp of a driver, but a client's own reserved value.
 const INGRESS_MAX_NS: i64 = 60_000_000_000;
 
@@ -40,8 +45,9 @@ struct Sample {
 /// The samples that are on their way.
 #[derive(Debug)]
 pub(crate) struct Stages {
-    counts: StageCounts,
-    slow: SlowLog,
+    latency: CommitLatency,
+    /// Where the stages are shown. Without it, as in a simulation, each sample ends with its commit.
+    shared: Option<(StageCounts, SlowLog)>,
     samples: VecDeque<Sample>,
     /// How many of those are recorded, and how many are committed.
     recorded: usize,
@@ -56,10 +62,10 @@ pub(crate) struct Stages {
 }
 
 impl Stages {
-    pub(crate) fn new(timings: &Timings, cluster_id: i32, member_id: i32) -> Option<Self> {
-        Some(Self {
-            counts: timings.stages()?.claim(cluster_id, member_id)?,
-            slow: timings.add_log(&["commits"])?,
+    pub(crate) fn new() -> Self {
+        Self {
+            latency: CommitLatency::default(),
+            shared: None,
             samples: VecDeque::with_capacity(SAMPLES_MAX),
             recorded: 0,
             committed: 0,
@@ -67,7 +73,19 @@ impl Stages {
             appended: 0,
             next_sample_ns: i64::MIN,
             services: Vec::with_capacity(crate::module::SERVICES_MAX),
-        })
+        }
+    }
+
+    /// Shows the stages and the slow commits in `timings`, unless another member does.
+    pub(crate) fn share(&mut self, timings: &Timings, cluster_id: i32, member_id: i32) {
+        let counts = timings
+            .stages()
+            .and_then(|it| it.claim(cluster_id, member_id));
+        self.shared = counts.and_then(|it| Some((it, timings.add_log(&["commits"])?)));
+    }
+
+    pub(super) const fn latency(&self) -> &CommitLatency {
+        &self.latency
     }
 
     /// Returns whether the oldest sample has ended.
@@ -88,28 +106,39 @@ impl Stages {
             .publisher_mut()
             .filter(|_| all.election.leads())
         else {
-            self.samples.clear();
-            self.services.clear();
-            (self.recorded, self.committed, self.sampled) = (0, 0, None);
-            return;
+            return self.clear();
         };
         let (appended, last) = (log.position(), log.take_last());
-        let has_grown = std::mem::replace(&mut self.appended, appended) < appended;
         if !self.samples.is_empty() {
             let reached = [all.recording.recorded().position(), all.bound.position()];
             self.advance(reached, now.mono_ns, |position| {
                 follower_of(all.election.common(), position)
             });
         }
+        if self.sample(appended, last, now) && self.services.is_empty() && self.shared.is_some() {
+            self.find_services(all);
+        }
+    }
+
+    /// Drops the samples of a leadership term, whose entries may be replaced.
+    #[inline]
+    fn clear(&mut self) {
+        self.samples.clear();
+        self.services.clear();
+        (self.recorded, self.committed, self.sampled) = (0, 0, None);
+    }
+
+    /// Samples the end of the log if that is due, and returns whether the sample counts in the histograms.
+    #[inline]
+    fn sample(&mut self, appended: i64, last: LastMessage, now: Now) -> bool {
+        let has_grown = std::mem::replace(&mut self.appended, appended) < appended;
         let is_counted = has_grown && now.mono_ns >= self.next_sample_ns;
-        if appended > *self.sampled.get_or_insert(appended)
-            && (is_counted || self.committed == self.samples.len())
-        {
-            if is_counted && self.services.is_empty() {
-                self.find_services(all);
-            }
+        let is_due = appended > *self.sampled.get_or_insert(appended)
+            && (is_counted || self.committed == self.samples.len() && self.shared.is_some());
+        if is_due {
             self.begin(appended, last, is_counted, now);
         }
+        is_due && is_counted
     }
 
     #[cold]
@@ -129,7 +158,12 @@ impl Stages {
     #[inline]
     fn begin(&mut self, position: i64, last: LastMessage, is_counted: bool, now: Now) {
         if self.samples.len() == SAMPLES_MAX {
-            return;
+            // A service that is behind must not end the sampling of commits.
+            let Some(newest) = self.committed.checked_sub(1) else {
+                return;
+            };
+            self.samples.remove(newest);
+            (self.recorded, self.committed) = (self.recorded - 1, newest);
         }
         if is_counted {
             self.next_sample_ns = now.mono_ns.saturating_add(SAMPLE_INTERVAL_NS);
@@ -172,6 +206,9 @@ impl Stages {
                 .filter(|it| it.position <= committed)
         {
             it.at_ns[2] = now_ns;
+            if it.is_counted {
+                self.latency.record(now_ns - it.at_ns[0]);
+            }
             if now_ns > it.at_ns[1] {
                 it.follower = follower_of(it.position);
             }
@@ -187,6 +224,9 @@ impl Stages {
 
     #[inline]
     fn end(&mut self, it: &Sample, now_ns: i64) {
+        let Some((counts, slow)) = &mut self.shared else {
+            return;
+        };
         let [appended_ns, recorded_ns, committed_ns] = it.at_ns;
         let ended_ns = if it.is_counted { now_ns } else { committed_ns };
         let stages_ns = [
@@ -200,19 +240,18 @@ impl Stages {
                 .into_iter()
                 .enumerate()
                 .skip((it.ingress_ns == 0).into());
-            known.for_each(|(stage, ns)| self.counts.record(stage, ns));
+            known.for_each(|(stage, ns)| counts.record(stage, ns));
         }
-        self.slow
-            .offer(it.ingress_ns + ended_ns - appended_ns, appended_ns, || {
-                SlowEntry {
-                    kind: SlowKind::Commit,
-                    who: it.follower.into(),
-                    position: it.position,
-                    session: it.session,
-                    stages_ns,
-                    ..SlowEntry::default()
-                }
-            });
+        slow.offer(it.ingress_ns + ended_ns - appended_ns, appended_ns, || {
+            SlowEntry {
+                kind: SlowKind::Commit,
+                who: it.follower.into(),
+                position: it.position,
+                session: it.session,
+                stages_ns,
+                ..SlowEntry::default()
+            }
+        });
     }
 }
 
@@ -234,15 +273,81 @@ mod tests {
 
     use super::*;
 
+    const MS: i64 = 1_000_000;
+
     fn stages() -> (Stages, Timings) {
         let timings = Timings::default();
         timings.set(Region::heap(Timings::LENGTH));
-        (Stages::new(&timings, 0, 0).unwrap(), timings)
+        let mut stages = Stages::new();
+        stages.share(&timings, 0, 0);
+        (stages, timings)
+    }
+
+    /// Returns the stages of a leader whose log is empty.
+    fn leading() -> Stages {
+        let mut stages = Stages::new();
+        update(&mut stages, 0, 0, 0);
+        stages
+    }
+
+    fn update(stages: &mut Stages, appended: i64, committed: i64, now_ns: i64) {
+        stages.advance([committed; 2], now_ns, |_| -1);
+        stages.sample(appended, LastMessage::default(), at(now_ns));
     }
 
     fn at(mono_ns: i64) -> Now {
         let epoch_ns = 2 * INGRESS_MAX_NS + mono_ns;
         Now { mono_ns, epoch_ns }
+    }
+
+    #[test]
+    fn a_commits_latency_lasts_from_its_append_to_the_commit_of_its_last_byte() {
+        let mut stages = leading();
+        update(&mut stages, 96, 0, 5 * MS);
+        // This append is too soon after the first to be sampled.
+        update(&mut stages, 192, 95, 5 * MS + 50_000);
+        update(&mut stages, 192, 96, 5 * MS + 100_000);
+        update(&mut stages, 192, 192, 9 * MS);
+        assert_eq!(stages.latency.filled(), [(100_000, 1)]);
+        assert_eq!(stages.latency.sum_ns(), 100_000);
+    }
+
+    #[test]
+    fn a_stall_counts_once_for_each_millisecond() {
+        let mut stages = leading();
+        let capacity = stages.samples.capacity();
+        for ms in 1..=2_000 {
+            update(&mut stages, ms * 96, 0, ms * MS);
+        }
+        assert_eq!(stages.samples.capacity(), capacity);
+        update(&mut stages, 2_000 * 96, 2_000 * 96, 2_000 * MS);
+        assert_eq!(
+            stages.latency.filled(),
+            [(1_000 * MS, 25), (10_000 * MS, 999)]
+        );
+    }
+
+    #[test]
+    fn samples_of_an_earlier_term_are_dropped() {
+        let mut stages = leading();
+        update(&mut stages, 960, 0, 0);
+        stages.clear();
+        update(&mut stages, 96, 0, 59_000 * MS);
+        update(&mut stages, 1_920, 0, 60_000 * MS);
+        update(&mut stages, 1_920, 1_920, 60_001 * MS);
+        assert_eq!(stages.latency.filled(), [(MS, 1)]);
+    }
+
+    #[test]
+    fn commits_are_sampled_while_all_other_samples_wait_for_a_service() {
+        let mut stages = leading();
+        for _ in 0..SAMPLES_MAX {
+            stages.begin(96, LastMessage::default(), false, at(0));
+        }
+        (stages.recorded, stages.committed) = (SAMPLES_MAX, SAMPLES_MAX);
+        stages.sample(192, LastMessage::default(), at(0));
+        update(&mut stages, 192, 192, MS);
+        assert_eq!(stages.latency.filled(), [(MS, 1)]);
     }
 
     #[test]
@@ -257,7 +362,7 @@ mod tests {
             stages.advance(reached, now_ns, |_| 2);
         }
         assert_eq!(
-            [0, 1, 2, 3].map(|it| stages.counts.sum_ns(it)),
+            [0, 1, 2, 3].map(|it| timings.stages().unwrap().sum_ns(it)),
             [30, 200, 40_000, 0]
         );
         let found = timings.findings().remove(0);
@@ -267,14 +372,14 @@ mod tests {
 
     #[test]
     fn a_message_without_a_timestamp_has_no_ingress_and_a_stall_allocates_nothing() {
-        let (mut stages, _) = stages();
+        let (mut stages, timings) = stages();
         let count = allocations(|| {
             for position in 0..2 * SAMPLES_MAX as i64 {
                 stages.begin(position, LastMessage::default(), true, at(0));
             }
             stages.advance([i64::MAX; 2], 1_000_000, |_| -1);
         });
-        let times = crate::timings::stages::StageTimes::of(stages.counts.buckets());
+        let times = crate::timings::stages::StageTimes::of(timings.stages().unwrap().buckets());
         let all = SAMPLES_MAX as u64;
         assert_eq!(
             (count.here, times.0.map(|it| it.len())),

@@ -5,8 +5,6 @@
 //! Nothing here runs per message. The commit latency is sampled once per duty cycle at most, and
 //! the counters are written in the slow tick.
 
-use std::collections::VecDeque;
-
 use taranis_runtime::clock::Now;
 use taranis_transport::client::{Adding, ClientError, Counter};
 
@@ -73,10 +71,6 @@ pub(crate) const BOUNDS_NS: [i64; 16] = [
 
 const TABLES: [Limited; 2] = [Limited::Sessions, Limited::Callers];
 const MS: i64 = 1_000_000;
-/// The minimum interval between two samples of the commit latency.
-pub(super) const SAMPLE_INTERVAL_NS: i64 = MS;
-/// The maximum number of samples that wait for their commit.
-pub(super) const SAMPLES_MAX: usize = 1_024;
 /// The interval between searches of the recording log for the latest snapshot, and between counts of the tables.
 const SEARCH_INTERVAL_NS: i64 = 1_000 * MS;
 /// The minimum heartbeat age of a stalled module. An idle module ticks several times meanwhile.
@@ -170,8 +164,7 @@ pub(crate) struct Statistics {
     others: Vec<i32>,
     own_id: i32,
     uses_roster: bool,
-    latency: CommitLatency,
-    stages: Option<Box<Stages>>,
+    stages: Box<Stages>,
     time_unit: ClusterTimeUnit,
     /// The latest snapshot, and its time in epoch milliseconds.
     snapshot: Option<(SnapshotEntry, i64)>,
@@ -210,8 +203,7 @@ impl Statistics {
             others: Vec::new(),
             own_id: all.own.id,
             uses_roster,
-            latency: CommitLatency::new(),
-            stages: None,
+            stages: Box::new(Stages::new()),
             time_unit: all.context.time_unit,
             snapshot: None,
             backup_behind_ms: None,
@@ -270,34 +262,24 @@ impl Statistics {
         }
     }
 
-    /// Begins to sample the stages, unless this is a simulation.
+    /// Begins to show the stages, unless this is a simulation.
     pub(crate) fn sample_stages(&mut self, all: &Resources, timings: &Timings) {
-        self.stages = Stages::new(timings, all.context.cluster_id, self.own_id).map(Box::new);
+        self.stages
+            .share(timings, all.context.cluster_id, self.own_id);
     }
 
     /// Returns whether a sample has completed outside the module.
     #[inline]
     pub(crate) fn has_input(&self) -> bool {
-        self.stages.as_ref().is_some_and(|it| it.has_input())
+        self.stages.has_input()
     }
 
     /// Samples latencies at the end of a duty cycle. `now` is the system's
     /// time, which includes the member's own pauses.
     #[inline]
     pub(crate) fn on_duty_cycle(&mut self, all: &mut Resources, now: Now) {
-        if let Some(stages) = &mut self.stages {
-            stages.on_duty_cycle(all, now);
-        }
-        let Some(appended) = all.leader_log.position().filter(|_| all.election.leads()) else {
-            self.leads = false;
-            return;
-        };
-        if !self.leads {
-            self.leads = true;
-            self.latency.restart(appended);
-        }
-        self.latency
-            .update(appended, all.bound.position(), now.mono_ns);
+        self.stages.on_duty_cycle(all, now);
+        self.leads = all.election.leads() && all.leader_log.position().is_some();
     }
 
     /// Writes the counters. `now` has the member's own monotonic time, in which `common` has its
@@ -371,8 +353,10 @@ impl Statistics {
             }
             Quantity::Used(table, _) => self.used.get(table as usize).map_or(0, |it| *it as i64),
             Quantity::BackupBehind => self.backup_behind_ms.unwrap_or(UNKNOWN),
-            Quantity::LatencySum => self.latency.sum_ns,
-            Quantity::LatencyBucket(at) => self.latency.counts.get(at).copied().unwrap_or(0),
+            Quantity::LatencySum => self.stages.latency().sum_ns(),
+            Quantity::LatencyBucket(at) => {
+                self.stages.latency().counts.get(at).copied().unwrap_or(0)
+            }
         }
     }
 }
@@ -397,103 +381,29 @@ fn warn(error: &ClientError) {
 }
 
 /// A histogram of the time from the duty cycle that appends to the log to the one that commits.
-///
-/// Sampling goes on while earlier samples wait. With only one sample at a time, a long stall would
-/// count no more than one fast commit.
-#[derive(Debug)]
-struct CommitLatency {
-    /// The sampled positions that are not committed yet, and when each was appended.
-    waiting: VecDeque<(i64, i64)>,
-    appended: i64,
-    next_sample_ns: i64,
+#[derive(Debug, Default)]
+pub(super) struct CommitLatency {
     counts: [i64; BOUNDS_NS.len()],
     sum_ns: i64,
 }
 
 impl CommitLatency {
-    fn new() -> Self {
-        Self {
-            waiting: VecDeque::with_capacity(SAMPLES_MAX),
-            appended: 0,
-            next_sample_ns: i64::MIN,
-            counts: [0; BOUNDS_NS.len()],
-            sum_ns: 0,
-        }
-    }
-
-    /// Drops the samples of an earlier leadership term, whose entries may have been replaced.
-    fn restart(&mut self, appended: i64) {
-        self.waiting.clear();
-        self.appended = appended;
-    }
-
-    #[inline]
-    fn update(&mut self, appended: i64, committed: i64, now_ns: i64) {
-        if appended > self.appended {
-            self.appended = appended;
-            if now_ns >= self.next_sample_ns && self.waiting.len() < SAMPLES_MAX {
-                self.next_sample_ns = now_ns.saturating_add(SAMPLE_INTERVAL_NS);
-                self.waiting.push_back((appended, now_ns));
-            }
-        }
-        while let Some(&(position, since_ns)) = self.waiting.front()
-            && position <= committed
-        {
-            self.waiting.pop_front();
-            self.record(now_ns - since_ns);
-        }
-    }
-
-    fn record(&mut self, latency_ns: i64) {
+    pub(super) fn record(&mut self, latency_ns: i64) {
         let bucket = BOUNDS_NS.partition_point(|bound_ns| *bound_ns < latency_ns);
         if let Some(count) = self.counts.get_mut(bucket) {
             *count += 1;
         }
         self.sum_ns = self.sum_ns.saturating_add(latency_ns);
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    pub(super) const fn sum_ns(&self) -> i64 {
+        self.sum_ns
+    }
 
-    fn filled(latency: &CommitLatency) -> Vec<(i64, i64)> {
-        let buckets = BOUNDS_NS.into_iter().zip(latency.counts);
+    /// Returns the upper bounds of the buckets that have samples, with their counts.
+    #[cfg(test)]
+    pub(super) fn filled(&self) -> Vec<(i64, i64)> {
+        let buckets = BOUNDS_NS.into_iter().zip(self.counts);
         buckets.filter(|(_, count)| *count > 0).collect()
-    }
-
-    #[test]
-    fn a_sample_lasts_from_its_append_to_the_commit_of_its_last_byte() {
-        let mut latency = CommitLatency::new();
-        latency.update(0, 0, 0);
-        latency.update(96, 0, 5 * MS);
-        // This append is too soon after the first to be sampled.
-        latency.update(192, 95, 5 * MS + 50_000);
-        latency.update(192, 96, 5 * MS + 100_000);
-        latency.update(192, 192, 9 * MS);
-        assert_eq!(filled(&latency), [(100_000, 1)]);
-        assert_eq!(latency.sum_ns, 100_000);
-    }
-
-    #[test]
-    fn a_stall_counts_once_for_each_millisecond_and_allocates_nothing() {
-        let mut latency = CommitLatency::new();
-        let capacity = latency.waiting.capacity();
-        for ms in 1..=2_000 {
-            latency.update(ms * 96, 0, ms * MS);
-        }
-        assert_eq!(latency.waiting.capacity(), capacity);
-        latency.update(2_000 * 96, 2_000 * 96, 2_000 * MS);
-        assert_eq!(filled(&latency), [(1_000 * MS, 25), (10_000 * MS, 999)]);
-    }
-
-    #[test]
-    fn samples_of_an_earlier_term_are_dropped() {
-        let mut latency = CommitLatency::new();
-        latency.update(960, 0, 0);
-        latency.restart(96);
-        latency.update(1_920, 0, 60_000 * MS);
-        latency.update(1_920, 1_920, 60_001 * MS);
-        assert_eq!(filled(&latency), [(MS, 1)]);
     }
 }
