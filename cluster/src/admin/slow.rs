@@ -3,7 +3,7 @@
 use taranis_runtime::sbe::{Group, Message as _};
 
 use super::messages::{Bucket, SlowEvent, TimingQuery, TimingReport};
-use crate::timings::{Finding, Timings};
+use crate::timings::{Finding, Timings, is_within};
 
 /// The most events and buckets in a report, which then fits one message.
 const EVENTS_MAX: usize = 10;
@@ -13,7 +13,10 @@ pub(crate) const BUCKETS_MAX: usize = 700;
 pub(crate) fn report(timings: &Timings, query: &TimingQuery) -> Vec<u8> {
     let (mut findings, mut buckets) = (Vec::new(), Vec::new());
     match (query.first_bucket, timings.stages()) {
-        (None, _) => findings = timings.findings(),
+        (None, _) => {
+            let wanted = timings.slowest(|it| is_within(it, query.from_ns, query.to_ns));
+            findings.extend(wanted.take(EVENTS_MAX));
+        }
         (Some(first), Some(counts)) => {
             let wanted = counts
                 .buckets()
@@ -26,10 +29,7 @@ pub(crate) fn report(timings: &Timings, query: &TimingQuery) -> Vec<u8> {
         }
         (Some(_), None) => {}
     }
-    let wanted = findings
-        .iter()
-        .filter(|it| it.is_within(query.from_ns, query.to_ns));
-    let events = Vec::from_iter(wanted.take(EVENTS_MAX).map(event_of));
+    let events = Vec::from_iter(findings.iter().map(event_of));
     let report = TimingReport {
         token: query.token,
         id: query.id,

@@ -15,95 +15,101 @@ pub(crate) struct Finding {
     pub(crate) cause: String,
 }
 
-impl Finding {
-    /// Describes an entry by itself. `names` are those of its log.
-    pub(super) fn of(entry: SlowEntry, names: &str) -> Self {
-        let mut names = names.split('\0');
-        let (name, who) = (names.next().unwrap_or_default(), entry.who);
-        let cause = match entry.kind {
-            SlowKind::Turn => {
-                let agent = names.nth(who.unsigned_abs() as usize).unwrap_or_default();
-                format!("a duty cycle of agent {agent} on thread {name}")
-            }
-            SlowKind::Pause => format!("thread {name} did not run"),
-            SlowKind::OwnLoop => "the application's part of its own loop".to_owned(),
-            SlowKind::Callback if who > 1 => format!(
-                "the callbacks of {name} for {who} requests up to log position {}",
-                entry.position
-            ),
-            SlowKind::Callback => {
-                format!("the callback of {name} at log position {}", entry.position)
-            }
-            SlowKind::Queries => format!("queries of {name}"),
-            SlowKind::Digest => format!("a clone or a digest of the state of {name}"),
-            SlowKind::Snapshot => format!("a snapshot of {name}"),
-            SlowKind::Commit => match (0..4).max_by_key(|at| entry.stages_ns[*at]) {
-                Some(0) => "the wait in the ingress".to_owned(),
-                Some(1) => "the member's own disk".to_owned(),
-                Some(2) if who >= 0 => format!("follower {who}, or the network to it"),
-                Some(2) => "the wait for a quorum".to_owned(),
-                _ => "a service that is behind".to_owned(),
-            },
-        };
-        Self { entry, cause }
-    }
+/// An entry, and the index of its log.
+pub(super) type Event = (SlowEntry, usize);
 
-    /// Returns whether the event overlaps a span of epoch times.
-    pub(crate) const fn is_within(&self, from_ns: i64, to_ns: i64) -> bool {
-        self.entry.ended_ns >= from_ns && self.began_ns() <= to_ns
-    }
-
-    const fn began_ns(&self) -> i64 {
-        self.entry.ended_ns.saturating_sub(self.entry.took_ns)
-    }
-
-    /// A cause has a higher rank than its effects.
-    const fn rank(&self) -> u8 {
-        match self.entry.kind {
-            SlowKind::Commit => 0,
-            SlowKind::Pause if self.entry.took_ns < STOP_NS => 1,
-            SlowKind::Turn | SlowKind::OwnLoop => 2,
-            SlowKind::Callback | SlowKind::Queries | SlowKind::Digest | SlowKind::Snapshot => 3,
-            SlowKind::Pause => 4,
+/// Describes an entry by itself. `names` are those of its log.
+pub(super) fn describe(entry: &SlowEntry, names: &str) -> String {
+    let mut names = names.split('\0');
+    let (name, who) = (names.next().unwrap_or_default(), entry.who);
+    match entry.kind {
+        SlowKind::Turn => {
+            let agent = names.nth(who.unsigned_abs() as usize).unwrap_or_default();
+            format!("a duty cycle of agent {agent} on thread {name}")
         }
-    }
-
-    /// Returns whether this has lasted for most of another event, and may have caused it.
-    fn explains(&self, other: &Self) -> bool {
-        let shared_ns = (self.entry.ended_ns.min(other.entry.ended_ns))
-            .saturating_sub(self.began_ns().max(other.began_ns()));
-        // An effect outlasts its cause, although two threads may note the end of one stop in either order.
-        let has_ended =
-            self.entry.ended_ns <= other.entry.ended_ns.saturating_add(other.entry.took_ns / 4);
-        has_ended
-            && self.rank() > other.rank()
-            && other.entry.kind != SlowKind::Pause
-            && shared_ns > other.entry.took_ns / 2
+        SlowKind::Pause => format!("thread {name} did not run"),
+        SlowKind::OwnLoop => "the application's part of its own loop".to_owned(),
+        SlowKind::Callback if who > 1 => format!(
+            "the callbacks of {name} for {who} requests up to log position {}",
+            entry.position
+        ),
+        SlowKind::Callback => {
+            format!("the callback of {name} at log position {}", entry.position)
+        }
+        SlowKind::Queries => format!("queries of {name}"),
+        SlowKind::Digest => format!("a clone or a digest of the state of {name}"),
+        SlowKind::Snapshot => format!("a snapshot of {name}"),
+        SlowKind::Commit => match (0..4).max_by_key(|at| entry.stages_ns[*at]) {
+            Some(0) => "the wait in the ingress".to_owned(),
+            Some(1) => "the member's own disk".to_owned(),
+            Some(2) if who >= 0 => format!("follower {who}, or the network to it"),
+            Some(2) => "the wait for a quorum".to_owned(),
+            _ => "a service that is behind".to_owned(),
+        },
     }
 }
 
-/// Returns the events with their causes, the slowest first. It leaves out a duty cycle that another event explains.
-pub(super) fn explain(all: &[Finding]) -> Vec<Finding> {
-    let explained = |it: &Finding| {
-        let cause = all
-            .iter()
-            .filter(|cause| cause.explains(it))
-            .max_by_key(|it| it.rank());
-        (cause.is_none() || it.entry.kind != SlowKind::Turn).then(|| Finding {
-            entry: it.entry,
-            cause: cause.unwrap_or(it).cause.clone(),
-        })
+/// Returns whether an event overlaps a span of epoch times.
+pub(crate) const fn is_within(entry: &SlowEntry, from_ns: i64, to_ns: i64) -> bool {
+    entry.ended_ns >= from_ns && began_ns(entry) <= to_ns
+}
+
+const fn began_ns(entry: &SlowEntry) -> i64 {
+    entry.ended_ns.saturating_sub(entry.took_ns)
+}
+
+/// A cause has a higher rank than its effects.
+const fn rank(entry: &SlowEntry) -> u8 {
+    match entry.kind {
+        SlowKind::Commit => 0,
+        SlowKind::Pause if entry.took_ns < STOP_NS => 1,
+        SlowKind::Turn | SlowKind::OwnLoop => 2,
+        SlowKind::Callback | SlowKind::Queries | SlowKind::Digest | SlowKind::Snapshot => 3,
+        SlowKind::Pause => 4,
+    }
+}
+
+/// Returns the event that has lasted for most of `effect`, and may have caused it. `all` are sorted by their ends.
+fn cause_of(effect: &SlowEntry, all: &[Event]) -> Option<Event> {
+    // An effect outlasts its cause, although two threads may note the end of one stop in either order.
+    let (from_ns, to_ns) = (
+        began_ns(effect),
+        effect.ended_ns.saturating_add(effect.took_ns / 4),
+    );
+    let later = all[all.partition_point(|it| it.0.ended_ns < from_ns)..].iter();
+    let explains = |(it, _): &&Event| {
+        let shared_ns =
+            (it.ended_ns.min(effect.ended_ns)).saturating_sub(began_ns(it).max(from_ns));
+        rank(it) > rank(effect) && effect.kind != SlowKind::Pause && shared_ns > effect.took_ns / 2
     };
-    let mut findings = Vec::from_iter(all.iter().filter_map(explained));
-    findings.sort_by_key(|it| Reverse(it.entry.took_ns));
-    findings
+    let causes = later
+        .take_while(|it| it.0.ended_ns <= to_ns)
+        .filter(explains);
+    causes.max_by_key(|it| (rank(&it.0), it.1)).copied()
+}
+
+/// Returns the wanted events with their causes, the slowest first, and finds each cause only when it is taken. It
+/// leaves out a duty cycle that another event explains.
+pub(super) fn explain(
+    mut all: Vec<Event>,
+    is_wanted: impl Fn(&SlowEntry) -> bool,
+) -> impl Iterator<Item = (SlowEntry, Event)> {
+    all.sort_unstable_by_key(|it| it.0.ended_ns);
+    let mut wanted = Vec::from_iter(0..all.len());
+    wanted.retain(|at| is_wanted(&all[*at].0));
+    wanted.sort_unstable_by_key(|at| (Reverse(all[*at].0.took_ns), all[*at].1));
+    wanted.into_iter().filter_map(move |at| {
+        let (event, cause) = (all[at], cause_of(&all[at].0, &all));
+        (cause.is_none() || event.0.kind != SlowKind::Turn)
+            .then(|| (event.0, cause.unwrap_or(event)))
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn event(kind: SlowKind, from_ms: i64, to_ms: i64) -> Finding {
+    fn event(kind: SlowKind, from_ms: i64, to_ms: i64) -> Event {
         let entry = SlowEntry {
             kind,
             ended_ns: to_ms * 1_000_000,
@@ -112,7 +118,12 @@ mod tests {
             stages_ns: [0, 2, 1, 0],
             ..SlowEntry::default()
         };
-        Finding::of(entry, "node\0archive")
+        (entry, 0)
+    }
+
+    fn causes(all: impl IntoIterator<Item = Event>) -> Vec<String> {
+        let found = explain(all.into_iter().collect(), |_| true);
+        Vec::from_iter(found.map(|(_, cause)| describe(&cause.0, "node\0archive")))
     }
 
     #[test]
@@ -134,12 +145,10 @@ mod tests {
             ),
         ] {
             let all = [&[(Commit, 0, 500)], others].concat();
-            let found = explain(&Vec::from_iter(
-                all.into_iter().map(|it| event(it.0, it.1, it.2)),
-            ));
-            assert_eq!(Vec::from_iter(found.iter().map(|it| &*it.cause)), expected);
+            let found = causes(all.into_iter().map(|it| event(it.0, it.1, it.2)));
+            assert_eq!(found, expected);
         }
-        let found = explain(&[event(Callback, 0, 5), event(Pause, 0, 4)]);
-        assert_eq!(found[0].cause, callback);
+        let found = causes([event(Callback, 0, 5), event(Pause, 0, 4)]);
+        assert_eq!(found[0], callback);
     }
 }

@@ -12,9 +12,12 @@ pub mod stages;
 
 use std::sync::{Arc, OnceLock};
 
-use taranis_runtime::{invoker::SlowLog, mem::Region};
+use taranis_runtime::{
+    invoker::{SlowEntry, SlowLog},
+    mem::Region,
+};
 
-pub(crate) use self::causes::Finding;
+pub(crate) use self::causes::{Finding, is_within};
 use self::stages::StageCounts;
 
 /// Further threads and services get no log.
@@ -61,19 +64,47 @@ impl Timings {
     }
 
     /// Returns the events of all logs with their causes, the slowest first.
+    #[cfg(any(feature = "cli", test))]
     pub(crate) fn findings(&self) -> Vec<Finding> {
+        self.slowest(|_| true).collect()
+    }
+
+    /// Returns the wanted events with their causes, the slowest first. Only those that are taken cost a search and a text.
+    pub(crate) fn slowest(
+        &self,
+        is_wanted: impl Fn(&SlowEntry) -> bool,
+    ) -> impl Iterator<Item = Finding> {
         let mut all = Vec::new();
-        for log in (0..LOGS).map_while(|index| self.log(index)) {
-            let (Ok(entries), mut names) = (log.part(NAMES, SlowLog::LENGTH), [0; NAMES]) else {
-                continue;
-            };
-            // The names are written before the first entry.
-            let entries = Vec::from_iter(SlowLog::read(&entries));
-            if log.read(0, &mut names).is_ok() {
-                let names = String::from_utf8_lossy(&names);
-                all.extend(entries.into_iter().map(|it| Finding::of(it, &names)));
+        for index in 0..LOGS {
+            if let Some(Ok(entries)) = self.log(index).map(|it| it.part(NAMES, SlowLog::LENGTH)) {
+                all.extend(SlowLog::read(&entries).map(|it| (it, index)));
             }
         }
-        causes::explain(&all)
+        causes::explain(all, is_wanted).filter_map(|(entry, (cause, index))| {
+            // The names are written before the first entry.
+            let mut names = [0; NAMES];
+            self.log(index)?.read(0, &mut names).ok()?;
+            let cause = causes::describe(&cause, &String::from_utf8_lossy(&names));
+            Some(Finding { entry, cause })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::testing::allocations;
+
+    use super::*;
+
+    #[test]
+    fn only_the_events_that_are_taken_cost_a_text() {
+        let timings = Timings::default();
+        timings.set(Region::heap(Timings::LENGTH));
+        while let Some(mut log) = timings.add_log(&["thread", "agent"]) {
+            log.offer(1_000_000, 0, SlowEntry::default);
+        }
+        assert_eq!(timings.findings().len(), LOGS);
+        let count = allocations(|| drop(timings.slowest(|_| true).next()));
+        assert!(count.here < LOGS as u64 / 2, "{}", count.here);
     }
 }

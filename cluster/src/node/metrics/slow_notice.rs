@@ -35,14 +35,14 @@ impl SlowNotice {
 
     /// Returns the slowest event since the last one that was returned.
     fn slowest(&mut self) -> Option<Finding> {
-        let mut new = self.table.timings.findings();
-        new.retain(|Finding { entry, .. }| {
+        let new = self.table.timings.slowest(|entry| {
             let is_of_service = matches!(
                 entry.kind,
                 SlowKind::Callback | SlowKind::Queries | SlowKind::Digest | SlowKind::Snapshot
             );
             is_of_service && entry.took_ns >= LONG_NS && entry.ended_ns > self.seen_ns
         });
+        let new = Vec::from_iter(new);
         self.seen_ns = new.iter().map(|it| it.entry.ended_ns).max()?;
         new.into_iter().next()
     }

@@ -13,6 +13,10 @@ use taranis_cluster::{
     node::{AgentThread, Flag, Invoked, NodeBuilder, NodeSettings},
     service::{
         ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError, Snapshot,
+        typed::{
+            Exchange, Hashing, MessageKind, SMALL_STATE, ServiceTypes, StateHash, TypedService,
+            Verdict, Work, service_types,
+        },
     },
 };
 use taranis_runtime::{
@@ -48,8 +52,47 @@ fn stalls(json: &str, cause: &str) -> Vec<Value> {
     events
 }
 
-/// Stalls in the request `slow`, in each query, and in each snapshot.
-struct Stalling;
+/// Stalls in the request `slow`, in each query, in each snapshot, and in each clone for a digest.
+struct Stalling {
+    /// Whether it has types, and a state that is too large to be hashed without a clone.
+    is_typed: bool,
+}
+
+impl TypedService for Stalling {
+    fn types_version(&self) -> u16 {
+        1
+    }
+
+    fn shapes(&self) -> &[u8] {
+        b"shapes"
+    }
+
+    fn shapes_in_force(&self, _: u16, _: &[u8]) -> Vec<u8> {
+        self.shapes().to_vec()
+    }
+
+    fn follow_record(&self, _: &[u8]) -> Verdict {
+        Verdict::Equal
+    }
+
+    fn compare_with_client(&self, _: &[u8], _: Exchange) -> [Verdict; 2] {
+        [Verdict::Equal, Verdict::Equal]
+    }
+
+    fn hash(&self, _: usize) -> Option<Hashing> {
+        None
+    }
+
+    fn hash_of_clone(&self) -> Work<Hashing> {
+        stall();
+        let (value, length) = (0, SMALL_STATE + 1);
+        Box::new(move |_| Ok(StateHash { value, length }))
+    }
+
+    fn describe(&self, _: MessageKind, _: &[u8]) -> Option<String> {
+        None
+    }
+}
 
 impl ClusteredService for Stalling {
     fn on_session_message(
@@ -74,6 +117,10 @@ impl ClusteredService for Stalling {
     fn on_take_snapshot(&mut self, _: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         stall();
         Ok(Snapshot::InPieces(Box::new(std::iter::empty())))
+    }
+
+    fn types(&self, _: u16) -> Option<ServiceTypes<'_>> {
+        self.is_typed.then(|| service_types(self))
     }
 }
 
@@ -109,7 +156,7 @@ struct Member {
 }
 
 impl Member {
-    fn start(test: &str) -> Self {
+    fn start(test: &str, is_typed: bool) -> Self {
         let (shm, disk) = (FreshDir::in_shm(test), FreshDir::on_disk(test));
         let endpoints =
             Vec::from_iter(free_ports(5).iter().map(|port| format!("127.0.0.1:{port}")));
@@ -123,7 +170,7 @@ impl Member {
         let settings =
             NodeSettings::load(&[], |_| None, &flags.map(|it| Flag::parse(&it).unwrap())).unwrap();
         let mut builder = NodeBuilder::without_signals()
-            .with_member(&settings, Stalling)
+            .with_member(&settings, Stalling { is_typed })
             .unwrap();
         let (stalls, requested) = mpsc::channel();
         builder
@@ -196,7 +243,7 @@ impl Member {
 
 #[test]
 fn what_holds_up_the_service_or_its_loop_is_named() {
-    let (mut member, mut positions) = (Member::start("slow-service"), Vec::new());
+    let (mut member, mut positions) = (Member::start("slow-service", false), Vec::new());
     let found = member.find("the callback of service 0 at", |it| {
         positions.push(it.request(b"slow", || {}))
     });
@@ -220,9 +267,15 @@ fn what_holds_up_the_service_or_its_loop_is_named() {
 }
 
 #[test]
+fn a_slow_clone_for_a_digest_is_named() {
+    let cause = "a clone or a digest of the state of service 0";
+    Member::start("slow-clone", true).find(cause, |it| _ = it.request(b"", || {}));
+}
+
+#[test]
 fn a_disk_that_does_not_finish_a_write_is_named() {
     // The first writes into new pages of a log are those of the fsync worker.
-    let mut member = Member::start("slow-disk");
+    let mut member = Member::start("slow-disk", false);
     let found = member.find("the member's own disk", |it| {
         let (sender, has_begun) = mpsc::channel();
         it.stalls.send(sender).unwrap();
