@@ -149,14 +149,15 @@ impl Load {
             stages: Vec::new(),
             pauses: Vec::new(),
         };
-        results.members.iter().try_for_each(stages::check)?;
         let mut ended = Ok(());
         plan.with_session(|session, connection| {
             let mut sender = Sender::new(session, connection, workload, idle, timeout, cli);
-            ended = self.prepare(&mut sender).and_then(|()| {
-                let mut schedules = schedules.into_iter();
-                schedules.try_for_each(|it| self.measure(it, &mut sender, &mut results, cli))
-            });
+            ended = self
+                .prepare(&mut sender, results.members.as_ref())
+                .and_then(|()| {
+                    let mut schedules = schedules.into_iter();
+                    schedules.try_for_each(|it| self.measure(it, &mut sender, &mut results, cli))
+                });
             Ok(())
         })?;
         if !results.sweep.results().is_empty() {
@@ -189,8 +190,15 @@ impl Load {
     }
 
     /// Checks the cluster, and pins this thread. The members run by now, because there is a session.
-    fn prepare(&self, sender: &mut Sender<'_>) -> Result<(), BenchError> {
+    fn prepare(
+        &self,
+        sender: &mut Sender<'_>,
+        members: Option<&RemoteContext>,
+    ) -> Result<(), BenchError> {
         sender.probe()?;
+        if let Some(context) = members {
+            stages::check(context, sender)?;
+        }
         let pinned = self.core.map_or(Ok(()), pin::pin_current_thread);
         pinned.map_err(|refused| BenchError::Settings(format!("--core: {refused}")))
     }

@@ -21,16 +21,35 @@ use crate::{error::BenchError, hgrm, report::write_file};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Fails unless a member reports its stages.
-pub(super) fn check(context: &RemoteContext) -> Result<(), BenchError> {
-    let read = Remote::connect(context.clone(), Signals::default())
-        .and_then(|mut it| timings::stages(&mut it, TIMEOUT));
-    let why = match read {
+/// Fails unless a member reports its stages. The sender keeps its session meanwhile.
+pub(super) fn check(
+    context: &RemoteContext,
+    sender: &mut super::sender::Sender<'_>,
+) -> Result<(), BenchError> {
+    let context = context.clone();
+    let thread =
+        spawn(|| timings::stages(&mut Remote::connect(context, Signals::default())?, TIMEOUT))?;
+    sender.wait_until(|| thread.is_finished())?;
+    let why = match join(thread) {
         Ok(members) if members.iter().any(|it| it.1.is_some()) => return Ok(()),
         Ok(_) => "no member reports its stages; expected Taranis 0.3.0 or later".to_owned(),
-        Err(error) => error.to_string(),
+        Err(why) => why,
     };
     Err(BenchError::Failed(format!("--stages: {why}")))
+}
+
+fn spawn<T: Send + 'static>(
+    read: impl FnOnce() -> T + Send + 'static,
+) -> Result<JoinHandle<T>, BenchError> {
+    let thread = thread::Builder::new().name("stages".into()).spawn(read);
+    thread.map_err(BenchError::system("thread"))
+}
+
+fn join<T>(thread: JoinHandle<Result<T, NodeError>>) -> Result<T, String> {
+    let read = thread
+        .join()
+        .map_err(|_| "its thread has panicked".to_owned())?;
+    read.map_err(|error| error.to_string())
 }
 
 /// A thread for the readings, so that a member that is down does not delay the load.
@@ -63,10 +82,9 @@ impl StageWatch {
             }
             Ok(added)
         };
-        let thread = thread::Builder::new().name("stages".into()).spawn(watch);
         Ok(Self {
             sender: Some(sender),
-            thread: thread.map_err(BenchError::system("thread"))?,
+            thread: spawn(watch)?,
         })
     }
 
@@ -82,11 +100,7 @@ impl StageWatch {
     /// Returns what the members have sampled while they have led, or why that could not be read.
     pub(super) fn finish(mut self) -> Result<StageTimes, String> {
         self.stop();
-        let read = self
-            .thread
-            .join()
-            .map_err(|_| "its thread has panicked".to_owned())?;
-        read.map_err(|error| error.to_string())
+        join(self.thread)
     }
 }
 

@@ -20,7 +20,7 @@ use taranis_runtime::{
     mem::RegionMapper,
     pin::{Core, present_cores},
     testing::{
-        FreshDir, TIMEOUT,
+        FreshDir, TIMEOUT, free_ports,
         peer::{Java, Peer},
         skip::skipped,
         wait_for,
@@ -246,6 +246,22 @@ fn the_stages_of_a_commit_are_shown_for_each_rate() {
         let distribution = fresh.join(format!("results/rate-200-{stage}.hgrm"));
         assert!(fs::read_to_string(distribution).unwrap().contains("#[Mean"));
     }
+}
+
+#[test]
+fn the_stages_are_asked_for_only_once_there_is_a_session() {
+    let (fresh, port) = (FreshDir::on_disk("load-stages-early"), free_ports(1)[0]);
+    let output = load(
+        &fresh,
+        &format!("127.0.0.1:{port}"),
+        &["--timeout=1", "--stages"],
+    );
+    let complaint = text(&output.stderr);
+    assert!(
+        complaint.contains("not connected to the cluster within")
+            && !complaint.contains("--stages"),
+        "{complaint}"
+    );
 }
 
 #[test]

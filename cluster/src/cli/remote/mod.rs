@@ -370,13 +370,16 @@ impl Remote {
         }
     }
 
-    /// Returns the ids of all members, once those that run have answered.
-    fn member_ids(&mut self, timeout: Duration) -> Result<Vec<i32>, NodeError> {
+    /// Returns the ids of all members, or the one that is named, once those that run have answered.
+    fn member_ids(&mut self, only: Option<i32>, timeout: Duration) -> Result<Vec<i32>, NodeError> {
         // This drops the reports that have become stale since the last call.
         self.poll()?;
         self.await_cluster(Wait::of(timeout))?;
-        self.status(timeout)?;
-        Ok(self.links.member_ids().collect())
+        let status = self.status(timeout)?;
+        Ok(match only {
+            Some(id) => status.check_member(id).map(|()| vec![id])?,
+            None => self.links.member_ids().collect(),
+        })
     }
 
     /// Returns a member's encoded answer, unless it gives none in time.

@@ -28,14 +28,8 @@ pub fn scrub_members(
     timeout: Duration,
 ) -> Result<(Table, bool), NodeError> {
     let (wait, mut progress) = (Wait::of(timeout), Progress::start());
-    remote.await_cluster(Wait::of(timeout.min(ANSWER)))?;
-    let status = remote.status(timeout.min(ANSWER))?;
-    let ids = match only {
-        Some(id) => status.check_member(id).map(|()| vec![id])?,
-        None => remote.links.member_ids().collect(),
-    };
     let mut scrubs = Vec::new();
-    for id in ids {
+    for id in remote.member_ids(only, timeout.min(ANSWER))? {
         let failure = begin(remote, id, Wait::of(timeout.min(ANSWER)), &mut progress)?;
         scrubs.push((id, PendingScrub::new(Some(id), failure)));
     }

@@ -24,7 +24,7 @@ pub(in crate::cli) fn slow_events(
     query: TimingQuery,
     timeout: Duration,
 ) -> Result<Answers<Vec<u8>>, NodeError> {
-    let ids = remote.member_ids(timeout)?.into_iter();
+    let ids = remote.member_ids(None, timeout)?.into_iter();
     ids.map(|id| Ok((id, remote.ask_timings(id, query)?)))
         .collect()
 }
@@ -34,7 +34,7 @@ pub(in crate::cli) fn slow_events(
 /// # Errors
 /// [`NodeError::Operator`] if no member answers.
 pub fn stages(remote: &mut Remote, timeout: Duration) -> Result<Answers<StageTimes>, NodeError> {
-    let ids = remote.member_ids(timeout)?.into_iter();
+    let ids = remote.member_ids(None, timeout)?.into_iter();
     ids.map(|id| Ok((id, stages_of(remote, id)?))).collect()
 }
 
