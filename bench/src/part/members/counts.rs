@@ -29,6 +29,9 @@ const MEMBERS: usize = 3;
 const BATCHES: usize = 200;
 /// The clock whose reading makes `bench/cycle-timer/slow_clock.rs` slow the others.
 const SLOW_CLOCKS: i32 = 1_000;
+/// The time that each batch takes for the client. With the slowed clocks alone, it would send no receipts, and the
+/// members would need ever more memory for its outcomes.
+const BATCH_NS: i64 = 1_000_000;
 /// The agents that a batch needs.
 const ROLES: [&str; 8] = [
     "conductor",
@@ -47,6 +50,8 @@ struct Lockstep {
     client: Client,
     /// The client's driver, followed by the members.
     nodes: Vec<Invoked>,
+    /// How far the client's time is ahead of the slowed clocks.
+    ahead_ns: i64,
 }
 
 /// Returns the counts for a batch of the command's `amount` of requests. With `case=production`, the
@@ -101,6 +106,7 @@ impl Lockstep {
             sender,
             client,
             nodes,
+            ahead_ns: 0,
         })
     }
 
@@ -114,8 +120,10 @@ impl Lockstep {
     #[inline(never)]
     fn run_batch(&mut self, request: &[u8], count: usize) -> Result<(), BenchError> {
         let (mut sent, mut answered) = (0, 0);
+        self.ahead_ns += BATCH_NS;
         loop {
-            let now = Now::read();
+            let mut now = Now::read();
+            now.mono_ns += self.ahead_ns;
             while sent < count && self.sender.offer(request, now).is_ok() {
                 sent += 1;
             }
