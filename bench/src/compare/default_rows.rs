@@ -3,16 +3,17 @@
 
 use super::{
     latency_rows::{AT_10K, AT_100K, AT_300K, FAILOVER},
-    outcome::Column::Java,
+    outcome::Column::{Java, Machine, Reference},
     request_rows::WRITE_FLOOD,
     rows::{
-        Row, Setup,
+        Metric, Row, Setup,
         Stage::{self, Archives},
+        reference,
     },
     target::{
         Against::The,
-        Bound::{AtLeast, Below},
-        Figure::{P50, Rate},
+        Bound::{AtLeast, AtMost, Below},
+        Figure::{Cpu, P50, Rate},
         Target,
     },
 };
@@ -65,10 +66,12 @@ pub(super) static ROWS: [Row; 7] = [
     ),
 ];
 
-const AHEAD: &[Target] = &[Target(Rate, AtLeast(1.0), The(Java))];
+const FAR_AHEAD: Target = Target(Rate, AtLeast(1.3), The(Java));
+/// Either one suffices, because the disk may allow no more than the second.
+const OF_ONE_RECORDING: &[Target] = &[FAR_AHEAD, Target(Rate, AtLeast(0.9), The(Machine))];
 
 /// The scenarios of an archive outside a cluster. Java's verifies its checksums in each replay.
-pub(super) static OF_ARCHIVES: [Row; 7] = [
+pub(super) static OF_ARCHIVES: [Row; 8] = [
     Row::new(
         "archive-record",
         "archive: recording, 1,344 B",
@@ -76,7 +79,7 @@ pub(super) static OF_ARCHIVES: [Row; 7] = [
         "throughput size=1344 steady_ms=1000",
     )
     .with_floor("bare-writes size=1344")
-    .with_targets("", &[Target(Rate, AtLeast(1.3), The(Java))]),
+    .with_targets("", OF_ONE_RECORDING),
     Row::new(
         "archive-record-32",
         "archive: recording, 32 B",
@@ -84,7 +87,7 @@ pub(super) static OF_ARCHIVES: [Row; 7] = [
         "throughput size=32 steady_ms=1000",
     )
     .with_floor("bare-writes size=32")
-    .with_targets("", AHEAD),
+    .with_targets("", OF_ONE_RECORDING),
     Row::new(
         "archive-record-100",
         "archive: 100 recordings at once, 1,344 B",
@@ -92,7 +95,7 @@ pub(super) static OF_ARCHIVES: [Row; 7] = [
         "throughput size=1344 amount=100 warmup_ms=500 steady_ms=1500",
     )
     .with_floor("bare-writes size=1344")
-    .with_targets("", AHEAD),
+    .with_targets("", &[Target(Rate, AtLeast(1.0), The(Java))]),
     Row::new(
         "archive-1000",
         "archive: from an offer to its recorded position, 32 B, 1,000/s",
@@ -108,7 +111,7 @@ pub(super) static OF_ARCHIVES: [Row; 7] = [
         "replay size=1344",
     )
     .with_floor("bare-reads size=1344")
-    .with_targets("", &[Target(Rate, AtLeast(1.2), The(Java))]),
+    .with_targets("", &[FAR_AHEAD]),
     Row::new(
         "archive-replay-disk",
         "archive: replay from the disk, 1,344 B",
@@ -123,6 +126,27 @@ pub(super) static OF_ARCHIVES: [Row; 7] = [
     )
     .for_others("replay size=1344")
     .with_floor("bare-mapped-reads size=1344"),
+    Row::new(
+        "archive-names",
+        "archive: starting a named recording after 10,000 others",
+        Archives,
+        "names amount=10000",
+    )
+    .with_further(&[reference("taranis after 20", "names amount=20")])
+    .with_floor("bare-appends rate=1000 size=32")
+    .with_setup(Setup {
+        settings: &["archive.segment_file_length=64k"],
+        ..Setup::COMMON
+    })
+    .with_metric(Metric::Growth)
+    .with_targets(
+        "segments of 64 KiB",
+        &[
+            Target(P50, AtMost(3.0), The(Reference)),
+            Target(Cpu, AtMost(3.0), The(Reference)),
+        ],
+    )
+    .alone(),
 ];
 
 /// Returns the synced form of a scenario. It has none of that one's targets.

@@ -3,19 +3,23 @@
 use super::{
     outcome::Column::Reference,
     request_rows::{PLAIN_WRITES, WRITE_FLOOD},
-    rows::{Row, Setup, Stage::Cluster, reference},
+    rows::{Metric, Row, Setup, Stage::Cluster, reference},
     system::Entrant,
     target::{Against::The, Bound::AtLeast, Figure::Rate, Target},
 };
-use crate::part::guarantees::Guarantees::Unsynced;
+use crate::part::guarantees::Guarantees::{Synced, Unsynced};
 
 const FLOOD: &[Entrant] = &[reference(PLAIN_WRITES, WRITE_FLOOD)];
 const RESPONSES: &[Entrant] = &[reference(
     "taranis with responses only",
     "rtt access=gateway case=send rate=1000 size=32 steady_ms=2000",
 )];
+const MANY_SESSIONS: Setup = Setup {
+    settings: &["cluster.max_sessions=200"],
+    ..Setup::COMMON
+};
 
-pub(super) static ROWS: [Row; 7] = [
+pub(super) static ROWS: [Row; 8] = [
     row(
         "window-flood",
         "cluster, 32 B, flood, exactly once with a window",
@@ -47,10 +51,7 @@ pub(super) static ROWS: [Row; 7] = [
         FLOOD,
     ),
     Row {
-        setup: Setup {
-            settings: &["cluster.max_sessions=200"],
-            ..Setup::COMMON
-        },
+        setup: MANY_SESSIONS,
         ..row(
             "output-consumers",
             "cluster, 32 B, 1,000/s, 50 consumers of which 10 do not read",
@@ -61,6 +62,16 @@ pub(super) static ROWS: [Row; 7] = [
             )],
         )
     },
+    Row::new(
+        "gateways-connect",
+        "100 gateways connect at once",
+        Cluster(Synced),
+        "connects amount=100",
+    )
+    .with_further(&[reference("taranis with ten", "connects amount=10")])
+    .with_setup(MANY_SESSIONS)
+    .with_metric(Metric::Time)
+    .alone(),
     row(
         "typed-flood",
         "cluster, 32 B, flood with a window, to a typed service",

@@ -103,6 +103,10 @@ pub(super) enum Metric {
     /// A time that the client measures. System calls are not counted, because they belong to the
     /// set-up or to no message.
     Time,
+    /// Such a time, after a set-up that may take minutes.
+    Growth,
+    /// The flushes of the members' disks for each message.
+    Flushes,
     /// The CPU usage of the servers.
     Cpu,
     /// The outage that the client measures when the leader is killed.

@@ -39,6 +39,8 @@ pub(super) enum Kind {
     Shares,
     /// CPU time in nanoseconds, and peak memory in bytes. Lower is better.
     Usage,
+    /// The flushes of the disks for each message, and the bytes of messages per second. Lower is better.
+    Flushes,
 }
 
 impl Sample {
@@ -98,6 +100,13 @@ impl Sample {
         self.figures = [sum / cost.shares.len().max(1) as f64, most].map(|share| share * 100.0);
         self.trips = None;
         (self, cost)
+    }
+
+    /// Replaces the sample's first figure with the flushes for each message, of which there were `count` in all.
+    pub(super) fn of_flushes(mut self, count: u64) -> Self {
+        self.kind = Kind::Flushes;
+        self.figures[0] = count as f64 / self.messages.max(1) as f64;
+        self
     }
 }
 

@@ -14,7 +14,10 @@ use super::{
     launch::Launch,
     memory,
     outcome::{Column, Outcome},
-    production::{self, volumes::Volumes},
+    production::{
+        self,
+        volumes::{Volumes, flushes},
+    },
     profile::Profile,
     programs::Programs,
     rows::{self, Metric, Row, Setup, Stage},
@@ -256,10 +259,15 @@ impl<'a> Session<'a> {
         outcome: &mut Outcome,
     ) -> Result<(), BenchError> {
         let (row, mut timeout) = (outcome.row, self.flags.timeout());
-        if row.stage == Stage::Scale {
+        if row.stage == Stage::Scale || row.metric == Metric::Growth {
             timeout = timeout.saturating_add(SCALE_TIME);
         }
         let (command, is_quick) = (self.command(entrant), self.flags.quick);
+        let devices = self
+            .volumes
+            .as_ref()
+            .map(Volumes::devices)
+            .unwrap_or_default();
         let Some(contender) = self.contender(system, row, row.setup.of(entrant.column))? else {
             return Ok(());
         };
@@ -276,7 +284,11 @@ impl<'a> Session<'a> {
                     ),
                     None,
                 );
-                let on_steady = &mut || watch = is_watched.then(|| PauseWatch::start(0));
+                let mut flushes_before = Ok(0);
+                let on_steady = &mut || {
+                    flushes_before = flushes(&devices);
+                    watch = is_watched.then(|| PauseWatch::start(0));
+                };
                 let (sample, mut cost) = match row.metric {
                     Metric::Outage if entrant.column != Column::Machine => {
                         contender.measure_outage(&command, timeout)?
@@ -295,6 +307,10 @@ impl<'a> Session<'a> {
                 cost.pauses = watch.and_then(PauseWatch::finish);
                 let (sample, cost) = match row.metric {
                     Metric::Cpu => sample.of_shares(cost),
+                    Metric::Flushes => (
+                        sample.of_flushes(flushes(&devices)? - flushes_before?),
+                        cost,
+                    ),
                     _ => (sample, cost),
                 };
                 let value = table::format_figures(sample.kind, sample.figures);
@@ -363,7 +379,7 @@ impl<'a> Session<'a> {
         self.next_stream += 2;
         let quick = match program {
             _ if !self.flags.quick => "",
-            "scale" => &format!("{QUICK} divisor=200"),
+            "scale" | "names" => &format!("{QUICK} divisor=200"),
             _ => QUICK,
         };
         // The command may repeat a key. The last value wins, so a scenario overrides the default

@@ -99,6 +99,7 @@ pub(super) fn format_figures(kind: Kind, [first, second]: [f64; 2]) -> String {
         Kind::Flow => format!("{}/s, {:.0} MB/s", grouped(first as u64), second / 1e6),
         Kind::Times => format!("{} / {}", time(first as u64), time(second as u64)),
         Kind::Usage => format!("{} / {:.0} MB", time(first as u64), second / 1e6),
+        Kind::Flushes => format!("{first:.2} flushes, {:.1} MB/s", second / 1e6),
         Kind::Shares => format!("{first:.1} %, busiest {second:.1} %"),
     }
 }
@@ -172,6 +173,7 @@ fn entry_json(entry: &Entry) -> Json {
         Some(Kind::Times) => ["p50_ns", "p99_ns"],
         Some(Kind::Usage) => ["cpu_ns", "peak_bytes"],
         Some(Kind::Shares) => ["mean_percent", "busiest_percent"],
+        Some(Kind::Flushes) => ["flushes_per_message", "bytes_per_s"],
         _ => ["messages_per_s", "bytes_per_s"],
     };
     let figures = names.into_iter().enumerate().map(|(which, name)| {

@@ -22,6 +22,10 @@ pub(super) enum Figure {
     MostRounds,
     /// Messages per second.
     Rate,
+    /// The servers' CPU time for each message.
+    Cpu,
+    /// The flushes of the disks for each message.
+    Flushes,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +62,8 @@ impl Figure {
             Self::P999 => "p99.9",
             Self::MostRounds => "19 of 20",
             Self::Rate => "messages/s",
+            Self::Cpu => "CPU time",
+            Self::Flushes => "flushes",
         }
     }
 
@@ -69,7 +75,8 @@ impl Figure {
                 Spread::of(times).map(|spread| spread.median)
             }
             Self::MostRounds => merged(samples()).map(|all| all.value_at_quantile(0.95) as f64),
-            Self::P50 | Self::Rate => entry.figure(0).map(|spread| spread.median),
+            Self::P50 | Self::Rate | Self::Flushes => entry.figure(0).map(|spread| spread.median),
+            Self::Cpu => entry.cost(|cost| cost.servers_ns),
             Self::P99 => entry.figure(1).map(|spread| spread.median),
         }
     }
@@ -127,6 +134,7 @@ impl Target {
 
     fn format_value(&self, value: f64) -> String {
         match self.2 {
+            Against::Nothing if self.0 == Figure::Flushes => format_ratio(value),
             Against::Nothing => time(value as u64),
             _ if value < 0.1 => format!("1/{:.1} ×", value.recip()),
             _ => format!("{} ×", format_ratio(value)),
@@ -257,7 +265,8 @@ mod tests {
         let names: Vec<_> = with_targets.map(|row| row.name).collect();
         let expected = "udp-1344-invoked udp-rtt-invoked member-ipc leader-own-core cluster-10k \
                         typed-flood failover archive-record archive-record-32 archive-record-100 \
-                        archive-1000 archive-replay";
+                        archive-1000 archive-replay archive-names synced-1-300k-ext4 flushes-32 \
+                        flushes-20k flushes-output synced-3-500k-ext4";
         assert_eq!(names.join(" "), expected);
     }
 

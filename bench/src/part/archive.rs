@@ -23,11 +23,12 @@ use super::{
     command::{Program, TimedPlan},
     print_line, serve,
     site::Site,
-    timed::{MessageCount, round_trips_on_one_thread},
+    timed::{MessageCount, format_latencies, round_trips_on_one_thread},
 };
 use crate::{
     aeron_wire::{FRAGMENTS, taken},
     error::{BenchError, STALL_TIMEOUT, check_stall},
+    measured::Trips,
     pair::Pair,
     stopwatch::Stopwatch,
     wire::{Message, Wire, read},
@@ -36,6 +37,10 @@ use crate::{
 const CHANNEL: &str = "aeron:ipc?term-length=16m";
 /// The channel of each of several streams.
 const SHORTER: &str = "aeron:ipc?term-length=2m";
+/// The channel of each named recording.
+const NAMED: &str = "aeron:ipc?term-length=64k";
+/// The number of named recordings whose start is timed.
+const TIMED_NAMES: usize = 100;
 const RECORDED: i32 = 2001;
 const REPLAYED: i32 = 2002;
 /// The number of messages sent between two clock reads.
@@ -65,6 +70,7 @@ pub(super) fn client(site: &Site, channel: &str) -> Result<(), BenchError> {
         }
         Program::Replay => archive_client.replay(command.plan),
         Program::Rtt => archive_client.time_to_record(command.plan),
+        Program::Names => archive_client.time_to_name(command.amount / command.divisor),
         Program::ReplayInPlace => archive_client.read_in_place(&site.disk, command.plan),
         _ => archive_client.record(command.plan, command.amount),
     })
@@ -178,6 +184,35 @@ impl ArchiveBenchmark<'_> {
         let result = round_trips_on_one_thread(&pair, plan, || Ok(pings))?;
         self.end_and_purge(recorded)?;
         Ok(result)
+    }
+
+    /// Records one message under each of `count` names, and then measures the time to start further recordings.
+    fn time_to_name(&mut self, count: usize) -> Result<String, BenchError> {
+        (0..count).try_for_each(|number| self.record_named(number).map(drop))?;
+        print_line("STEADY")?;
+        let (clock, mut trips) = (Stopwatch::new(), Trips::new());
+        for number in count..count + TIMED_NAMES {
+            trips.record(self.record_named(number)?);
+        }
+        let total = (count + TIMED_NAMES) as u64;
+        Ok(format_latencies(&trips, total, clock.ns()))
+    }
+
+    /// Records one message under a new name, and returns the time that the recording took to start.
+    fn record_named(&mut self, number: usize) -> Result<u64, BenchError> {
+        let (name, start_ns) = (format!("instrument-{number:05}"), self.clock.ns());
+        let mut publication = (self.archive).add_recorded_publication(
+            &name,
+            NAMED,
+            RECORDED,
+            SourceLocation::Local,
+        )?;
+        let took_ns = self.clock.ns() - start_ns;
+        while !taken(publication.offer(name.as_bytes()))? {
+            self.check_timeout(start_ns)?;
+            thread::yield_now();
+        }
+        Ok(took_ns)
     }
 
     /// Measures the throughput of `count` recordings at their publisher. It is a window ahead of the

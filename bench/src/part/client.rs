@@ -89,6 +89,8 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
         | Program::Change
         | Program::Scale
         | Program::Outage
+        | Program::Connects
+        | Program::Names
         | Program::NodeCycles
         | Program::Replay
         | Program::ReplayInPlace => {

@@ -30,6 +30,10 @@ pub(super) enum Program {
     ReplayInPlace,
     /// The longest time without a response from a cluster.
     Outage,
+    /// The time until a cluster has accepted each of many gateways, which all begin at once.
+    Connects,
+    /// The time to start a further named recording in an archive that has many.
+    Names,
     /// The duty cycles without work of a spinning node.
     NodeCycles,
     /// Round trips through members that run on the measuring threads, in four layouts.

@@ -4,7 +4,10 @@
 use taranis::typed::{Context, Data, Service, Typed};
 use taranis_cluster::{
     cli::echo::Echo,
-    client::{ClientEvent, ClusterClient, ClusterContext, Consumer, Cursor, QueryOptions, typed},
+    client::{
+        ClientEvent, ClusterClient, ClusterContext, Consumer, Cursor, QueryOptions,
+        connection::client_of, typed,
+    },
     service::{
         ClientSession, Cluster, ClusteredService, Query, QueryError, Rejection, ServiceError,
         Snapshot, SnapshotReader, SnapshotWriter,
@@ -74,7 +77,7 @@ impl ClusteredService for MarkedEcho {
     ) -> Result<(), ServiceError> {
         let kind = match (message.get(KIND_AT), session) {
             (Some(&kind @ MARK..), _) => kind,
-            (Some(&kind @ orders::BYTES..=orders::NOTIFIED), Some(session)) => {
+            (Some(&kind @ orders::BYTES..=orders::INLINE), Some(session)) => {
                 return self.1.on_message(cluster, session, kind, message);
             }
             _ => return Echo.on_session_message(cluster, session, timestamp, message),
@@ -155,6 +158,7 @@ impl Gateways {
             "typed" => (MARK | TYPED, (0, 0)),
             "order-bytes" => (orders::BYTES, (0, 0)),
             "order" => (orders::TYPED, (0, 0)),
+            "order-inline" => (orders::INLINE, (0, 0)),
             "order-responded" => (orders::RESPONDED, (0, 0)),
             "order-notified" => (orders::NOTIFIED, (0, 0)),
             "send" | "slow-client" | "untyped" => (MARK | SEND, (0, 0)),
@@ -297,6 +301,13 @@ impl Gateways {
             .for_each(|it| it.close(now));
         self.consumers.into_iter().for_each(|it| it.close(now));
     }
+}
+
+/// Creates the client of a typed gateway that is given only the members' endpoints.
+pub(super) fn with_defaults(endpoints: &str) -> Result<ClusterClient, BenchError> {
+    let mut client = client_of(endpoints)?.with_window(WINDOW);
+    typed::declare_gateway(&mut client, 1);
+    Ok(client)
 }
 
 /// Creates a client with an egress stream of its own. `is_small` gives it a window that soon fills.

@@ -90,6 +90,7 @@ fn an_archive_records_and_replays() {
         "archive-replay",
         "archive-replay-disk",
         "archive-in-place",
+        "archive-names",
     ];
     let (tables, json) = compared(&fresh, &rows, false);
     // A scenario with a target is in a third table.
@@ -101,6 +102,7 @@ fn an_archive_records_and_replays() {
         "{json}"
     );
     assert!(json.contains("\"archive-1000\":{\"taranis\":{"), "{json}");
+    assert!(has_figure(&json, "archive-names", "p50_ns"), "{json}");
     assert!(
         json.contains("\"archive-in-place\":{\"taranis\":{"),
         "{json}"
@@ -136,6 +138,7 @@ fn clusters_are_measured_at_a_fixed_rate_under_a_flood_and_after_a_kill() {
         "output-live",
         "output-catch-up",
         "output-consumers",
+        "gateways-connect",
     ];
     let (_, json) = compared(&fresh, &[&rows[..], &LONG_TIMEOUTS].concat(), false);
     assert_eq!(json.matches("\"taranis\":{").count(), rows.len(), "{json}");
@@ -425,6 +428,21 @@ fn production_clusters_are_measured_beside_a_baseline_and_their_floor() {
     assert_eq!(json.matches("\"bare machine\":{").count(), 2, "{json}");
     assert_eq!(json.matches("\"baseline\":{").count(), 2, "{json}");
     assert_eq!(json.matches("\"taranis\":{").count(), 2, "{json}");
+}
+
+#[cfg(feature = "encryption")]
+#[test]
+#[ignore = "long"]
+fn the_flushes_of_a_commit_are_counted() {
+    let fresh = FreshDir::on_disk("compare-flushes");
+    let (_, json) = compared(&fresh, &["flushes-output"], false);
+    if !json.contains("flushes-output") {
+        return left_out("loop devices are not allowed");
+    }
+    assert!(
+        has_figure(&json, "flushes-output", "flushes_per_message"),
+        "{json}"
+    );
 }
 
 #[test]

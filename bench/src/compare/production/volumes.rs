@@ -10,7 +10,7 @@ use std::{
     fs::{self, File},
     io,
     os::unix::fs::FileExt as _,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Command, Stdio},
 };
 
@@ -28,6 +28,7 @@ const LENGTH: u64 = 6 << 30;
 /// A mounted file system for each member of a cluster. Dropping it unmounts and deletes them.
 pub(in crate::compare) struct Volumes {
     mounts: Vec<PathBuf>,
+    devices: Vec<PathBuf>,
     images: ScratchDir,
 }
 
@@ -40,6 +41,7 @@ impl Volumes {
     ) -> Result<Self, BenchError> {
         let mut volumes = Self {
             mounts: Vec::new(),
+            devices: Vec::new(),
             images: ScratchDir::on_disk()?,
         };
         for member in 0..deployment.members {
@@ -69,7 +71,12 @@ impl Volumes {
         let prepared = prepare();
         // The kernel detaches a device that is in use once it is unmounted.
         run(&["losetup", "--detach"], &[&device])?;
+        self.devices.push(device);
         prepared
+    }
+
+    pub(in crate::compare) fn devices(&self) -> Vec<PathBuf> {
+        self.devices.clone()
     }
 
     /// Creates an empty directory on each volume.
@@ -86,6 +93,19 @@ impl Drop for Volumes {
             let _ = run(&["umount", "--lazy"], &[mount]);
         }
     }
+}
+
+/// Returns the number of times that these block devices have flushed their caches.
+pub(in crate::compare) fn flushes(devices: &[PathBuf]) -> Result<u64, BenchError> {
+    const FIELD: usize = 15;
+    let of_device = |device: &PathBuf| {
+        let name = device.file_name().unwrap_or_default();
+        let text = fs::read_to_string(Path::new("/sys/block").join(name).join("stat"))?;
+        let field = text.split_whitespace().nth(FIELD).unwrap_or_default();
+        field.parse::<u64>().map_err(io::Error::other)
+    };
+    let sum: io::Result<u64> = devices.iter().map(of_device).sum();
+    sum.map_err(BenchError::system("the statistics of a loop device"))
 }
 
 /// Returns a command that leaves the image's blocks as they are, and no work for after the mount.

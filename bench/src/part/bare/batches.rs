@@ -206,7 +206,9 @@ impl Client {
     /// Sends messages until `end_ns`, and at least one.
     fn run_until(&mut self, end_ns: u64) -> io::Result<Trips> {
         let entry = (HEADERS + self.plan.longest()).next_multiple_of(32);
-        let most = (BATCH / entry).max(1);
+        let most = (self.plan.batch)
+            .map_or(BATCH / entry, |it| it as usize)
+            .max(1);
         let (mut trips, mut batch, plan) = (Trips::new(), vec![1; most * entry], self.plan);
         let first = self.sent;
         loop {

@@ -25,7 +25,7 @@ use taranis_transport::client::Client;
 use self::idle_sessions::IdleSessions;
 use super::{
     command::{Access, Command, Program, TimedPlan},
-    gateways::Gateways,
+    gateways::{self, Gateways},
     invoked, node_cycles, print_line,
     reads::Reads,
     site::Site,
@@ -320,6 +320,7 @@ impl ClusterBenchmark {
         match command.program {
             _ if command.access == Access::Gateway => self.measure_gateways(command),
             Program::Throughput => self.flood(command.plan),
+            Program::Connects => self.connects(command.amount),
             Program::Outage if command.case == "idle" => self.idle_outage(command.plan),
             Program::Outage => self.outage(command.plan, || true),
             Program::NodeCycles => {
@@ -328,6 +329,29 @@ impl ClusterBenchmark {
             }
             _ => self.round_trips(command.plan),
         }
+    }
+
+    /// Measures the time until the cluster has accepted each of `count` gateways, which have the default channels.
+    fn connects(&mut self, count: usize) -> Result<String, BenchError> {
+        self.print_steady()?;
+        let (clock, mut trips) = (Stopwatch::new(), Trips::new());
+        let gateway = |_| Ok((gateways::with_defaults(&self.endpoints)?, false));
+        let mut all = (0..count)
+            .map(gateway)
+            .collect::<Result<Vec<_>, BenchError>>()?;
+        while trips.histogram().len() < count as u64 {
+            check_timeout(clock.ns(), 0)?;
+            self.keep_session()?;
+            for (gateway, was_accepted) in &mut all {
+                gateway.poll(self.client.aeron(), self.now, |_| {})?;
+                if gateway.committed().is_some() && !mem::replace(was_accepted, true) {
+                    trips.record(clock.ns());
+                }
+            }
+        }
+        let result = format_latencies(&trips, count as u64, clock.ns());
+        all.into_iter().for_each(|it| it.0.close(self.now));
+        Ok(result)
     }
 
     fn measure_gateways(&mut self, command: &Command) -> Result<String, BenchError> {
