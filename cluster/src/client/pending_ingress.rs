@@ -87,6 +87,10 @@ impl PendingIngress {
         matches!(self.state, State::Refused)
     }
 
+    pub(super) const fn is_adding(&self) -> bool {
+        matches!(self.state, State::Adding(_))
+    }
+
     pub(super) fn is_connected(&self) -> bool {
         matches!(&self.state, State::Added(publication) if publication.is_connected())
     }

@@ -14,6 +14,7 @@ mod backups;
 mod backups_with_java;
 mod bidder;
 mod budgets;
+mod busy_driver;
 mod client_of_java;
 mod customers;
 mod damage;

@@ -201,6 +201,12 @@ impl Contacts {
         !self.contacted.is_empty()
     }
 
+    /// Returns whether no member can be asked before the media driver has added a publication.
+    pub(super) fn awaits_driver(&self) -> bool {
+        let mut sought = self.sought.iter();
+        !self.has_contacted() && sought.len() > 0 && sought.all(|it| it.ingress.is_adding())
+    }
+
     pub(super) fn has_refusal(&self) -> bool {
         self.sought.iter().any(|it| it.ingress.is_refused())
     }

@@ -234,6 +234,16 @@ impl Connect {
         Ok(None)
     }
 
+    /// Gives an attempt that has timed out another timeout, if only its own media driver has held it up. Returns
+    /// whether it did. A new attempt would queue the same commands behind these, and so keep that driver behind.
+    pub(super) fn prolong(&mut self, now: Now) -> bool {
+        let is_held_up = self.contacts.awaits_driver();
+        if is_held_up {
+            self.deadline_ns = now.mono_ns.saturating_add(self.context.message_timeout.0);
+        }
+        is_held_up
+    }
+
     fn add_egress(&self, aeron: &Aeron) -> Result<Pending<Subscription>, ClusterError> {
         let mut uri = ChannelUri::parse(&self.context.egress_channel)?;
         if uri.media() == Media::Udp {

@@ -3,7 +3,7 @@
 use std::sync::PoisonError;
 
 use taranis_runtime::clock::Now;
-use taranis_transport::client::Aeron;
+use taranis_transport::client::{Aeron, ClientError};
 
 use crate::{
     archive_ops::login::Credentials,
@@ -86,6 +86,12 @@ impl Opener {
             }
             Err(error) => error,
         };
+        if matches!(error, ClusterError::Timeout { .. })
+            && attempt.as_mut().is_some_and(|it| it.prolong(now))
+        {
+            *self.failure.get() = Some(error);
+            return Ok(None);
+        }
         let credentials = attempt.take().and_then(|it| it.credentials);
         self.pause_until_ns = Some(now.mono_ns.saturating_add(PAUSE_NS));
         let is_absent = old.is_some() && error.is_unknown_host();
@@ -114,7 +120,7 @@ impl Opener {
 /// Returns whether a failure to connect can end without a change to the client's settings.
 fn may_pass(error: &ClusterError) -> bool {
     match error {
-        ClusterError::Timeout { .. } => true,
+        ClusterError::Timeout { .. } | ClusterError::Client(ClientError::NoResponse { .. }) => true,
         ClusterError::Refused { detail } => detail == SESSION_LIMIT,
         ClusterError::Client(error) => error.is_fatal() || error.is_temporary(),
         _ => false,
