@@ -364,6 +364,55 @@ fn a_cluster_survives_the_loss_of_its_founders_disk_and_is_restored_from_its_bac
 }
 
 #[test]
+fn a_member_goes_back_in_place_and_keeps_what_it_had_for_another_restore() {
+    let (site, host) = (Site::new("production-in-place"), address(32));
+    site.run(&format!(
+        "{INIT} --example --hosts {host} --data-dir \"$PWD/data\""
+    ));
+    let bids = |name: &str, numbers: &[u32]| {
+        let node = site.start(name, "taranis node --config node-0");
+        site.await_output("admin/run taranis cluster status --wait", "");
+        for number in numbers {
+            let output = site.run("client/run taranis auction bid");
+            assert!(output.starts_with(&format!("bid {number}: ")), "{output}");
+        }
+        for command in ["restore --accept-loss", "set-aside"] {
+            let (status, _) = site.execute(&format!("taranis cluster {command} --config node-0"));
+            assert_eq!(status, Some(1));
+        }
+        stop([node]);
+    };
+    let restore = |flags: &str| format!("taranis cluster restore --config node-0 {flags}");
+    bids("first", &[1, 2, 3]);
+    let second = site
+        .run("taranis cluster log --config node-0 | awk '/ message / && ++n == 2 { print $1 }'");
+    for mistake in [
+        "",
+        "--from nowhere --accept-loss",
+        "--former 7 --accept-loss",
+    ] {
+        assert_ne!(site.execute(&restore(mistake)).0, Some(0));
+        assert_eq!(site.run("ls data/node-0"), "archive\ncluster\n");
+    }
+    site.run(&restore(&format!(
+        "--before {} --accept-loss",
+        second.trim()
+    )));
+    bids("earlier", &[2]);
+
+    // A backup keeps a former copy's recording log under this name.
+    let former = "data/node-0/set-aside-1";
+    site.run(&format!(
+        "cd {former}/cluster; mv recording.log recording.log.former-0"
+    ));
+    site.run(&restore(&format!(
+        "--from {former} --former 0 --accept-loss"
+    )));
+    site.run("taranis cluster accept-damage data/node-0/archive/0-0.rec; ls data/node-0/archive/0-0.sum.ignored");
+    bids("later", &[4]);
+}
+
+#[test]
 fn a_member_that_has_lost_its_disk_founds_no_second_cluster_until_it_forgets_the_first() {
     let (site, host) = (Site::new("production-record"), address(31));
     site.run(&format!(

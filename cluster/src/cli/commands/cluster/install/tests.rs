@@ -247,3 +247,50 @@ fn the_program_is_the_one_that_systemd_would_run() {
         assert_eq!(machine.installed()["kv"].1, "#!first", "{text:?}");
     }
 }
+
+#[test]
+fn only_keys_and_the_other_members_of_a_roster_change_without_a_restart() {
+    let machine = Machine::new();
+    let own = "0,127.0.0.1:1,127.0.0.1:2,127.0.0.1:3,127.0.0.1:0,127.0.0.1:4";
+    let settings = format!("[cluster]\nmembers = \"{own}\"\n[membership]\nmode = \"roster\"\n");
+    machine.write("node-0/node.toml", &settings);
+    machine.install().unwrap();
+    for (name, text, expected) in [
+        ("trusted", "others".to_owned(), false),
+        ("node-0.key", "new".to_owned(), false),
+        (
+            "node.toml",
+            settings.replace(":4", ":4|1,b:1,b:2,b:3,b:0,b:4"),
+            false,
+        ),
+        ("node.toml", settings.replace(":4", ":5"), true),
+        ("node.toml", settings.clone() + "founder = 0\n", true),
+        ("node.toml", settings.clone(), false),
+        ("admins", "ann".to_owned(), true),
+    ] {
+        machine.write(&format!("node-0/{name}"), &text);
+        let directory = NodeDirectory::read(&machine.flags.dir).unwrap();
+        let files = directory.files(&machine.root.join("etc"), None).unwrap();
+        assert_eq!(directory.needs_restart(&files).unwrap(), expected, "{text}");
+    }
+}
+
+#[test]
+#[cfg(feature = "encryption")]
+fn an_outdated_trust_file_does_not_bring_a_revoked_key_back() {
+    use crate::cli::commands::keys::{generate, new_authority};
+
+    let mut machine = Machine::new();
+    let trusted = new_authority().unwrap().trust_line();
+    let revoked = generate("ann", "").unwrap().named();
+    machine.write(
+        "node-0/trusted",
+        &format!("{trusted}\n@revoked {revoked}\n"),
+    );
+    machine.install().unwrap();
+    machine.flags.replace = true;
+    machine.write("node-0/trusted", &trusted);
+    machine.assert_refused("revokes 1 keys, and the new one only 0");
+    machine.write("node-0/trusted", &new_authority().unwrap().trust_line());
+    machine.install().unwrap();
+}
