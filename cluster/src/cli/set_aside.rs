@@ -1,8 +1,7 @@
 //! Moves the data of a stopped member or backup out of its way, and deletes nothing.
 
 use std::{
-    fs::{self, File},
-    io,
+    fs, io,
     path::{self, Path, PathBuf},
 };
 
@@ -11,6 +10,7 @@ use taranis_runtime::{
     mem::dir_lock::DirectoryLock,
 };
 
+use super::restore::sync;
 use crate::{
     admin::local::{
         error::{OperatorError, of_file},
@@ -98,9 +98,7 @@ fn move_to(from: &Path, to: PathBuf) -> Result<[PathBuf; 2], OperatorError> {
         .map_err(explain)
         .map_err(of_file(from))?;
     for parent in [&to, from].map(|it| it.with_file_name(".")) {
-        File::open(&parent)
-            .and_then(|it| it.sync_all())
-            .map_err(of_file(&parent))?;
+        sync(&parent).map_err(of_file(&parent))?;
     }
     Ok([from.to_owned(), to])
 }

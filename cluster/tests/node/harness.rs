@@ -440,7 +440,7 @@ fn config_text(
     };
     let or = |section: &str, key: &str, default: &str| {
         let mut given = more.iter().filter(|(at, _)| *at == section);
-        if given.any(|(_, line)| line.starts_with(key)) {
+        if given.any(|(_, line)| line.split([' ', '=']).next() == Some(key)) {
             return String::new();
         }
         format!("{key} = \"{default}\"\n")

@@ -39,11 +39,8 @@ pub fn seqlock<const N: usize>(
 ) -> Result<(SeqWriter<N>, SeqReader<N>), OutOfRegion> {
     let area = region.part(offset, seqlock_bytes(N))?;
     let (begin, end) = (area.word64(0)?, area.word64(8)?);
-    let mut words = Vec::with_capacity(N);
-    for at in 0..N {
-        words.push(area.word64(16 + 8 * at)?);
-    }
-    let words: [Word64; N] = words.try_into().expect("N words were pushed");
+    let word = |at: usize| area.word64(16 + 8 * at).expect("the area has N words");
+    let words: [Word64; N] = std::array::from_fn(word);
     let writer = SeqWriter {
         begin: begin.clone(),
         end: end.clone(),

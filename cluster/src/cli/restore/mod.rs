@@ -478,6 +478,7 @@ fn give_to_owner_of(source: &Path, paths: &[impl AsRef<Path>]) -> Result<(), Ope
     Ok(())
 }
 
-fn sync(path: &Path) -> io::Result<()> {
+/// Syncs a file or a directory.
+pub(in crate::cli) fn sync(path: &Path) -> io::Result<()> {
     OpenOptions::new().read(true).open(path)?.sync_all()
 }

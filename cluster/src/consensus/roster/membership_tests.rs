@@ -144,6 +144,7 @@ fn voters_that_lack_committed_data_name_its_holder_and_both_choices_09_19_4_k13(
 fn the_wait_for_a_founder_is_a_notice_at_first_and_then_a_warning() {
     let mut membership = started(incarnation(1), Standing::Blank);
     membership.options.founder = Some(0);
+    membership.options.configured = Members::new(vec![member(0), member(1)]).unwrap();
     let mut reports_at = |now_ns| {
         membership.poll(&view_at(now_ns));
         format!("{:?}", actions(&mut membership))

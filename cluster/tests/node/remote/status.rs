@@ -167,10 +167,10 @@ fn the_status_needs_a_password_if_clients_need_one() {
     let mut nodes = Nodes::configure("remote-private", None, 1, &more);
     start_with(&mut nodes, 0, &users.setting("admins"));
     nodes.await_first_leader();
-    for (credentials, why) in [
-        ("", "needs a user"),
-        ("node:guess", "password is wrong"),
-        ("node:secret ", "ends with a space"),
+    for (credentials, why, hint) in [
+        ("", "needs a user", ""),
+        ("node:guess", "password is wrong", ""),
+        ("ann:secret ", "password is wrong", "ends with a space"),
     ] {
         let (table, error) = run(
             &nodes,
@@ -179,6 +179,7 @@ fn the_status_needs_a_password_if_clients_need_one() {
         );
         assert_eq!(table, "");
         has(&error, why);
+        has(&error, hint);
         await_line(&nodes, 0, &["admin login from", " at 127.0.0.1:", why]);
     }
     for credentials in [ANN, "node:members"] {

@@ -5,11 +5,12 @@
 mod keys;
 pub(crate) mod member_list;
 mod members;
-#[cfg(all(test, feature = "encryption"))]
+#[cfg(test)]
+#[cfg(feature = "encryption")]
 mod tests;
 
 use std::{
-    fs::{self, File},
+    fs::{self, OpenOptions},
     io::Write as _,
     path::{Path, PathBuf},
 };
@@ -26,7 +27,11 @@ pub(crate) use self::{
     members::VoterChange,
 };
 use super::member_files::{quoted, system};
-use crate::{admin::DEPLOYMENT_VARIABLE, cli::client::refused, node::NodeError};
+use crate::{
+    admin::DEPLOYMENT_VARIABLE,
+    cli::{client::refused, restore::sync},
+    node::NodeError,
+};
 
 /// The directory of the admin, and the name of the script in it and in each client's.
 pub(crate) const ADMIN: &str = "admin";
@@ -116,8 +121,11 @@ impl Deployment {
     }
 
     /// Waits until no other command changes the files, and keeps them out until the result is dropped.
-    fn lock(&self) -> Result<File, NodeError> {
-        let locked = File::open(&self.root).and_then(|root| root.lock().map(|()| root));
+    fn lock(&self) -> Result<impl Sized, NodeError> {
+        let locked = OpenOptions::new()
+            .read(true)
+            .open(&self.root)
+            .and_then(|root| root.lock().map(|()| root));
         locked.map_err(system(&self.root))
     }
 }
@@ -151,7 +159,7 @@ fn replace(path: &Path, text: &str) -> Result<(), NodeError> {
         file.write_all(text.as_bytes())?;
         file.as_file().sync_all()?;
         file.persist(&target)?;
-        File::open(dir)?.sync_all()
+        sync(&dir)
     };
     write().map_err(system(path))
 }

@@ -5,7 +5,7 @@ mod shown;
 use std::{fs, path::Path};
 
 /// The functions that are re-exported. Any other name in lower case counts as a module or a crate.
-const FUNCTIONS: [&str; 11] = [
+const FUNCTIONS: [&str; 12] = [
     "allowed_cores",
     "client_of",
     "decode",
@@ -13,6 +13,7 @@ const FUNCTIONS: [&str; 11] = [
     "endpoints_from_env",
     "from_stored",
     "pin_current_thread",
+    "resume_gateway",
     "run_member",
     "service_test",
     "system_environment",
