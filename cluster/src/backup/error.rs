@@ -132,8 +132,8 @@ pub enum BackupError {
     #[error(
         "the member at {endpoint} belongs to cluster {theirs:016x}, but this node holds a backup \
          of cluster {ours:016x}, so nothing is copied. Check backup.consensus_endpoints. To \
-         back up the other cluster, give this \
-         node two empty directories"
+         back up the other cluster, stop this \
+         node, and run `taranis cluster set-aside`"
     )]
     #[non_exhaustive]
     OtherCluster {

@@ -102,8 +102,10 @@ impl ConsensusModule {
 
     fn record(&mut self, cycle: &Cycle<'_>, fault: &str) {
         if let Some(again) = self.error_limiter.admit(fault, cycle.now.mono_ns) {
-            // Strip the warning prefix, because `tracing` prints the level itself.
-            let fault = fault.trim_start_matches(WARNING_PREFIX);
+            // Strip Aeron's categories, because `tracing` prints the level itself.
+            let fault = fault
+                .trim_start_matches(WARNING_PREFIX)
+                .trim_start_matches("ERROR ");
             tracing::warn!("{}: {fault}{again}", self.name);
         }
         self.mark.record(cycle.now, fault);

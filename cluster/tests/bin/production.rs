@@ -394,10 +394,11 @@ fn a_member_goes_back_in_place_and_keeps_what_it_had_for_another_restore() {
         assert_ne!(site.execute(&restore(mistake)).0, Some(0));
         assert_eq!(site.run("ls data/node-0"), "archive\ncluster\n");
     }
-    site.run(&restore(&format!(
+    let output = site.run(&restore(&format!(
         "--before {} --accept-loss",
         second.trim()
     )));
+    assert!(output.contains(" bytes later.\n"), "{output}");
     bids("earlier", &[2]);
 
     // A backup keeps a former copy's recording log under this name.

@@ -6,10 +6,11 @@ use std::{
 };
 
 use taranis_runtime::io::{Disk as _, OsDisk};
+use taranis_transport::tools::stat::grouped;
 
 use super::{Restore, give_to_owner_of, refused, sync, with_files};
 use crate::{
-    admin::local::error::of_file,
+    admin::local::{error::of_file, plan::Plan},
     cli::set_aside::{StoppedData, describe},
     module::membership::settings::Mode,
     node::{NodeError, NodeSettings, StoppedMember, checks::listeners::own_member},
@@ -36,6 +37,28 @@ impl<'a> Target<'a> {
             return Ok(Self { settings, data });
         };
         Err(refused(format!("nothing was restored, because {fault}")))
+    }
+
+    /// Describes the member's own data, which may reach further than the history that replaces it.
+    pub(crate) fn describe(&self, restore: &Restore<'_>) -> String {
+        let context = &self.settings.cluster.context;
+        let own = Plan::read(
+            &context.dir,
+            &self.settings.archive.storage.dir,
+            context.service_count,
+        );
+        match own.ok().filter(Plan::has_data).map(|it| it.log_end) {
+            Some(end) if end > restore.cut.end => format!(
+                "This member's own log is set aside. It ends at position {}, which is {} bytes later.\n",
+                grouped(end),
+                grouped(end - restore.cut.end)
+            ),
+            Some(end) => format!(
+                "This member's own log is set aside. It ends at position {}.\n",
+                grouped(end)
+            ),
+            None => String::new(),
+        }
     }
 
     /// Writes the history beside the member's directories, and then exchanges them. Returns a description.

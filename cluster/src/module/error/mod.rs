@@ -403,7 +403,7 @@ pub enum ModuleError {
         "member {member_id} belongs to cluster {theirs:016x}, but this member's directory {} \
          belongs to cluster {ours:016x}, so its messages are dropped. Check the addresses in \
          cluster.members. If they are right, start the member that has the wrong directories on the right \
-         ones, or on empty ones",
+         ones, or stop it and run `taranis cluster set-aside` there",
         cluster_dir.display()
     )]
     #[non_exhaustive]

@@ -305,9 +305,10 @@ impl fmt::Display for Problem {
             ),
             Cause::VotersAwaited => write!(
                 f,
-                "admits no clients until a majority of the listed members votes; check that they \
-                 run and that all UDP ports are open between them, and after `force`, add them \
-                 with --voter. To serve without them, run `taranis cluster remove {}`",
+                "admits no clients until a majority of the listed members votes, which they do once they \
+                 have caught up. If they make no progress, check that they run and that all UDP ports \
+                 are open between them, and after `force`, add them with --voter. Only if they are lost \
+                 for good, run `taranis cluster remove {}`",
                 ids_in(detail)
             ),
             Cause::VoterMissing => write!(

@@ -58,11 +58,11 @@ impl Model {
             let node = NewNode::like(&self.settings, member, new, Some(&self.dir))?;
             trust_file =
                 own_file(&node, "encryption", "trusted").filter(|_| signer.needs_listing());
+            notes.push(instructions(&node, member, &into.join(&name), signer));
             // A repeated command keeps the files, which may have been edited or copied.
             if describes(&into.join(&name), member) {
                 continue;
             }
-            notes.push(instructions(&node, member, &into.join(&name), signer));
             let mut files = self.shared_files(&node)?;
             let heading = format!("# Member {id}. {CONFIG_DIR} is the directory of this file.\n");
             files.push(NewFile::private(NODE_FILE, heading + &node.sections()));
@@ -178,7 +178,9 @@ fn instructions(node: &NewNode<'_>, member: &Member, dir: &Path, signer: &Signer
         );
     }
     text + &node.doubts()
-        + &format!("Then copy the directory to {host}, and start it like the other members.")
+        + &format!(
+            "Unless it runs already, copy the directory to {host}, and start it like the other members."
+        )
 }
 
 #[cfg(test)]

@@ -67,6 +67,12 @@ pub(super) struct Restore {
 impl Restore {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         let own = self.node.settings()?;
+        if let Some(from) = self.from.as_ref().filter(|it| !it.join("cluster").is_dir()) {
+            return Err(refused(format!(
+                "--from {}: expected a directory with the subdirectories `cluster` and `archive`",
+                from.display()
+            )));
+        }
         let source = self.from.iter().fold(own.clone(), |it, from| {
             it.with_cluster_dir(from.join("cluster"))
                 .with_archive_dir(from.join("archive"))
@@ -90,7 +96,13 @@ impl Restore {
             .try_for_each(|it| restore.check_target(it))?;
         CLI.print(&match self.node.is_json() {
             true => json::table(&restore.to_table()),
-            false => restore.to_text(),
+            false => {
+                restore.to_text()
+                    + &target
+                        .as_ref()
+                        .map(|it| it.describe(&restore))
+                        .unwrap_or_default()
+            }
         })?;
         if !self.accept_loss {
             CLI.print_error("nothing was written. Add --accept-loss to drop all that");

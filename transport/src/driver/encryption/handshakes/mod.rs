@@ -94,8 +94,8 @@ fn unanswered(peer: SocketAddr, had_encryption: bool) -> String {
 }
 
 fn untrusted(trust: &Trust, address: SocketAddr, key: &[u8; KEY]) -> String {
-    let cause = if trust.is_revoked(key) {
-        "is revoked"
+    let cause = if let Some(name) = trust.revoked_name(key) {
+        &format!("is revoked; if `{name}` has got a new key, install that on its machine")
     } else if trust.has_authority() {
         "is not trusted: encryption.trusted neither lists it nor names an authority that has signed it"
     } else {

@@ -41,7 +41,8 @@ pub struct Trust {
     /// The id of each name that has ever been trusted.
     ids: BTreeMap<String, PeerId>,
     authorities: BTreeSet<[u8; KEY]>,
-    revoked: BTreeSet<[u8; KEY]>,
+    /// The revoked keys, with their names.
+    revoked: BTreeMap<[u8; KEY], String>,
     /// Whether the file lists a key that is not revoked.
     lists_keys: bool,
 }
@@ -97,8 +98,9 @@ impl Trust {
             next.add(line, self)
                 .map_err(|fault| invalid(&format!("line {number}: {fault}")))?;
         }
-        next.by_key.retain(|key, _| !next.revoked.contains(key));
-        next.authorities.retain(|key| !next.revoked.contains(key));
+        next.by_key.retain(|key, _| !next.revoked.contains_key(key));
+        next.authorities
+            .retain(|key| !next.revoked.contains_key(key));
         next.lists_keys = !next.by_key.is_empty();
         // A failed command or an empty secret leaves such a file, which would revoke every key.
         if !next.lists_keys && !next.has_authority() {
@@ -134,8 +136,13 @@ impl Trust {
         self.lists_keys
     }
 
-    pub(crate) fn is_revoked(&self, key: &[u8; KEY]) -> bool {
-        self.revoked.contains(key)
+    /// Returns the name under which a key is revoked, if it is.
+    pub(crate) fn revoked_name(&self, key: &[u8; KEY]) -> Option<&str> {
+        self.revoked.get(key).map(String::as_str)
+    }
+
+    fn is_revoked(&self, key: &[u8; KEY]) -> bool {
+        self.revoked.contains_key(key)
     }
 
     fn is_unknown(&self, key: &[u8; KEY]) -> bool {
@@ -181,7 +188,8 @@ impl Trust {
                 self.authorities.insert(*key);
             }
             (REVOKED, rest) => {
-                self.revoked.insert(*Entry::parse(rest)?.key);
+                let Entry { name, key, .. } = Entry::parse(rest)?;
+                self.revoked.insert(*key, name);
             }
             _ => self.list(Entry::parse(line)?, previous)?,
         }
