@@ -16,7 +16,8 @@ image:
 imagePullSecrets: []
 
 # The arguments of the image's entry point. All settings are passed as variables, so the image may
-# also be a program of your own that loads its settings with NodeSettings::from_env.
+# also be a program of your own that loads its settings with NodeSettings::from_env. The chart
+# asks the image of Taranis itself for the example auction.
 args: [node]
 # The image with `taranis` and `sh` that founds a new cluster and writes the trust file. Empty: the
 # image above.
