@@ -457,6 +457,8 @@ def upgrade_and_scale(nodes):
     """Takes the released chart's pods to this chart and to encryption, then to five members, and back to three."""
     client = client_of(nodes)
     for node in nodes:
+        # This binary stands for the released one, which runs the example unasked.
+        node.spec.env["TARANIS_CLUSTER_SERVICE"] = "auction"
         node.start()
     publish(nodes, client)
     await_ready(nodes)
