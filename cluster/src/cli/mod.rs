@@ -21,7 +21,6 @@ pub mod echo;
 mod hexadecimal;
 mod private_driver;
 pub mod remote;
-#[cfg(feature = "cli")]
 pub mod restore;
 pub mod scrub;
 #[cfg(feature = "cli")]

@@ -58,16 +58,16 @@ pub use blocking::BlockingClient;
 pub use connect::Connect;
 pub(crate) use connect::PROTOCOL_VERSION;
 pub use consumer::Consumer;
-#[cfg(feature = "cli")]
 pub(crate) use context::ENDPOINTS_VARIABLE;
 pub use context::{ClusterContext, endpoints_from_env};
 pub(crate) use context::{EGRESS_TERM_LENGTH, INGRESS};
 pub use egress::Egress;
 pub use endpoints::Endpoints;
 pub(crate) use endpoints::following_name;
-pub use error::ClusterError;
 #[cfg(feature = "cli")]
-pub(crate) use error::{AWAITING_MEMBER, password_hint};
+pub(crate) use error::AWAITING_MEMBER;
+pub use error::ClusterError;
+pub(crate) use error::password_hint;
 pub use event::{ClientEvent, Reconnection};
 pub use non_blocking::ClusterClient;
 pub use queries::{Level, Queries, QueryAnswer, QueryOptions};

@@ -8,7 +8,7 @@ use std::{
 use taranis_runtime::io::{Disk as _, OsDisk};
 use taranis_transport::tools::stat::grouped;
 
-use super::{Restore, give_to_owner_of, refused, sync, with_files};
+use super::{Restore, give_to_owner_of, is_missing, refused, sync, with_files};
 use crate::{
     admin::local::{error::of_file, plan::Plan},
     cli::set_aside::{StoppedData, describe},
@@ -107,10 +107,6 @@ impl<'a> Target<'a> {
             .with_archive_dir(archive);
         Ok(StoppedMember::hold(&settings)?.restore()?)
     }
-}
-
-pub(super) fn is_missing(path: &Path) -> bool {
-    !path.as_os_str().is_empty() && !path.exists()
 }
 
 fn draft_of(dir: &Path) -> PathBuf {

@@ -7,6 +7,7 @@
 //!
 //! The result has the form of a backup's directories, on which any member can start.
 
+#[cfg(feature = "cli")]
 pub(crate) mod in_place;
 
 use std::{
@@ -116,6 +117,10 @@ struct Cut {
     is_damaged: bool,
 }
 
+fn is_missing(path: &Path) -> bool {
+    !path.as_os_str().is_empty() && !path.exists()
+}
+
 fn refused(why: String) -> NodeError {
     OperatorError::Refused { why }.into()
 }
@@ -223,10 +228,7 @@ impl<'a> Restore<'a> {
     /// directories get those names only after that check.
     pub fn write(&self, into: &Path) -> Result<String, NodeError> {
         let draft = into.join("incomplete");
-        let new_directories: Vec<_> = into
-            .ancestors()
-            .take_while(|it| in_place::is_missing(it))
-            .collect();
+        let new_directories: Vec<_> = into.ancestors().take_while(|it| is_missing(it)).collect();
         let (archive, cluster) = (draft.join("archive"), draft.join("cluster"));
         let written = self.write_draft(&cluster, &archive).and_then(|()| {
             give_to_owner_of(&self.settings.archive.storage.dir, &with_files(archive)?)?;
@@ -245,7 +247,10 @@ impl<'a> Restore<'a> {
     }
 
     /// Checks that `into` is a new directory outside the source.
-    pub(crate) fn check_target(&self, into: &Path) -> Result<(), NodeError> {
+    ///
+    /// # Errors
+    /// Fails if it is not.
+    pub fn check_target(&self, into: &Path) -> Result<(), NodeError> {
         let sources = [
             &self.settings.cluster.context.dir,
             &self.settings.archive.storage.dir,

@@ -331,6 +331,7 @@ impl<'a> StoppedMember<'a> {
     }
 
     /// Like [`Self::force`], but the other voters join by themselves, on empty directories.
+    #[cfg(feature = "cli")]
     pub(crate) fn restore(self) -> Result<String, OperatorError> {
         let former = former_voters(&self.directories.read()?, self.directories.cluster);
         let others = joining(self.own, self.members, &former);
@@ -436,6 +437,7 @@ pub(crate) fn former_voters(record: &Record, cluster_dir: &Path) -> Vec<Member> 
 
 /// Returns the other voters of a restored cluster. A member in a former voter's place has the former ones. Any other
 /// takes those in its settings, but none at a former address, because it may be a rehearsal beside the live cluster.
+#[cfg(feature = "cli")]
 fn joining(own: &Member, configured: &Members, former: &[Member]) -> Vec<Member> {
     let is_former = |member: &Member| former.iter().any(|it| it.consensus == member.consensus);
     let all: Vec<_> = match former.contains(own) {

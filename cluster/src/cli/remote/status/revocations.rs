@@ -4,6 +4,7 @@ use super::ClusterStatus;
 
 impl ClusterStatus {
     /// Also compares with a trust file that revokes this number of keys.
+    #[cfg(feature = "cli")]
     pub(crate) const fn with_own_revocations(mut self, count: i64) -> Self {
         self.own_revocations = count;
         self
