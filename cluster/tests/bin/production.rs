@@ -537,7 +537,10 @@ fn an_insecure_cluster_has_no_keys_and_its_scripts_and_new_members_work_without_
     site.await_output("prod/client/run taranis auction bid", "bid 1: ");
     let add =
         format!("prod/admin/run taranis cluster add 1,{second} --like prod/node-0 --into prod");
-    site.await_output(&add, "The directory of member 1 is prod/node-1.\nThen copy");
+    site.await_output(
+        &add,
+        "The directory of member 1 is prod/node-1.\nUnless it runs already, copy",
+    );
     assert_eq!(site.run("find prod -name '*.key' -o -name trusted"), "");
     for file in ["node-0/node.toml", "backup/backup.toml", "node-1/node.toml"] {
         let settings = site.run(&format!("cat prod/{file}"));
