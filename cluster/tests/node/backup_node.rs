@@ -193,9 +193,15 @@ pub(crate) fn restore(from: (&Path, &Path), to: (&Path, &Path)) {
         }
         for file in fs::read_dir(from).unwrap() {
             let file = file.unwrap();
-            // The lock is a directory.
-            if file.path().is_file() {
-                fs::copy(file.path(), to.join(file.file_name())).unwrap();
+            let (path, copy) = (file.path(), to.join(file.file_name()));
+            if path.is_file() {
+                fs::copy(path, copy).unwrap();
+                continue;
+            }
+            // The lock is a directory. It shows that the process of a recent mark file is dead.
+            fs::create_dir(&copy).unwrap();
+            for inner in fs::read_dir(path).unwrap().map(Result::unwrap) {
+                fs::copy(inner.path(), copy.join(inner.file_name())).unwrap();
             }
         }
     }

@@ -40,7 +40,13 @@ fn contents(directories: [PathBuf; 2]) -> Vec<(PathBuf, Vec<u8>)> {
         .into_iter()
         .flat_map(|it| fs::read_dir(it).unwrap());
     let paths = files.map(|file| file.unwrap().path());
+    // The lock is a directory.
+    let inner = |path: PathBuf| match fs::read_dir(&path) {
+        Ok(files) => files.map(|it| it.unwrap().path()).collect(),
+        Err(_) => vec![path],
+    };
     let mut all: Vec<_> = paths
+        .flat_map(inner)
         .map(|it| (it.clone(), fs::read(it).unwrap()))
         .collect();
     all.sort();
