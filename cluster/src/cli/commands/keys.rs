@@ -85,7 +85,7 @@ pub(crate) struct Revoke {
     /// The names whose keys are all revoked.
     #[arg(value_name = "NAME", required_unless_present = "replaced")]
     names: Vec<String>,
-    /// Revoke the keys that `rotate` has replaced.
+    /// Revoke the keys that `rotate` has replaced, or `new --out` with the same name.
     #[arg(long, conflicts_with = "names")]
     replaced: bool,
     #[command(flatten)]

@@ -75,10 +75,21 @@ impl Deployment {
 
     /// Returns a new key that the authority has signed.
     pub(crate) fn issue(&self, name: &str, groups: &str) -> Result<PrivateKey, NodeError> {
-        self.sign(keys::generate(name, groups)?)
+        self.list(keys::generate(name, groups)?)
     }
 
-    pub(crate) fn sign(&self, mut key: PrivateKey) -> Result<PrivateKey, NodeError> {
+    /// Signs a key that is kept outside the deployment. It replaces an earlier one there with the same name.
+    pub(crate) fn sign(&self, key: PrivateKey) -> Result<PrivateKey, NodeError> {
+        let (named, trust) = (key.named(), self.trust()?);
+        let is_held =
+            |it: &NamedKey| it.name() == named.name() && trust.missing_revocation(it).is_some();
+        match self.key_files(is_held)?.is_empty() {
+            true => self.list(key),
+            false => Err(name_is_taken(named.name())),
+        }
+    }
+
+    fn list(&self, mut key: PrivateKey) -> Result<PrivateKey, NodeError> {
         let _lock = self.lock()?;
         let mut authority = self.authority()?;
         authority.sign(&mut key).map_err(key_error)?;
@@ -114,9 +125,7 @@ impl Deployment {
         let (authority, trust) = (self.authority()?, self.trust()?);
         let is_held = |it: &NamedKey| it.name() == name && trust.missing_revocation(it).is_some();
         if authority.issued().iter().any(is_held) {
-            return Err(refused(format!(
-                "--name {name}: a key has this name; expected a new one. `taranis keys rotate {name}` replaces that key"
-            )));
+            return Err(name_is_taken(name));
         }
         if !self.has_directories() && like.is_none() {
             let key = self.issue(name, groups.unwrap_or("clients"))?;
@@ -200,7 +209,7 @@ impl Deployment {
                 });
             }
         }
-        let (mut revoked, named) = (Vec::new(), authority.trust_line());
+        let mut revoked = Vec::new();
         for path in self.files(TRUSTED)? {
             let trust = keys::read_trust(&path)?;
             let lines = keys
@@ -208,10 +217,11 @@ impl Deployment {
                 .filter_map(|it| Some((it, trust.missing_revocation(it)?)));
             rewrite(&path, |old| {
                 let mut text = old.to_owned();
-                for (key, line) in lines.filter(|_| old.contains(&named)) {
+                for (key, line) in lines {
                     // Without the key's own line, handshakes need no second attempt.
-                    let others = text.lines().filter(|it| !it.starts_with(&key.to_string()));
-                    text = others.chain([&*line]).map(|it| format!("{it}\n")).collect();
+                    let others = text.split_inclusive(['\r', '\n']);
+                    let others = others.filter(|it| !it.starts_with(&key.to_string()));
+                    text = with_line(&String::from_iter(others), &line);
                     revoked.extend((!revoked.contains(key)).then(|| key.clone()));
                 }
                 text
@@ -256,12 +266,19 @@ impl Deployment {
                 &authority.map_err(key_error)?.file_text().0,
             )?;
         }
-        let (line, mut has_changed) = (self.authority()?.trust_line(), false);
+        let (authority, mut has_changed) = (self.authority()?, false);
+        let own = authority
+            .issued()
+            .iter()
+            .rfind(|it| it.name() == Authority::NAME);
         for path in self.files(TRUSTED)? {
-            has_changed |= rewrite(&path, |old| match old.contains(&line) {
-                true => old.to_owned(),
-                false => format!("{}\n{line}\n", old.trim_end()),
-            })?;
+            if !keys::read_trust(&path)?
+                .listed()
+                .iter()
+                .any(|it| Some(it) == own)
+            {
+                has_changed |= rewrite(&path, |old| with_line(old, &authority.trust_line()))?;
+            }
         }
         if self.has_directories() {
             rewrite(&self.admin_dir().join(SCRIPT), |old| {
@@ -273,6 +290,16 @@ impl Deployment {
         }
         Ok(has_changed)
     }
+}
+
+fn name_is_taken(name: &str) -> NodeError {
+    refused(format!(
+        "--name {name}: a key has this name; expected a new one. `taranis keys rotate {name}` replaces that key"
+    ))
+}
+
+fn with_line(text: &str, line: &str) -> String {
+    format!("{}\n{line}\n", text.trim_end())
 }
 
 fn is_driver_key(path: &Path) -> bool {
