@@ -26,5 +26,12 @@ pub mod scrub;
 #[cfg(feature = "cli")]
 mod set_aside;
 
+use std::{fs::OpenOptions, io, path::Path};
+
 #[cfg(feature = "cli")]
 pub use hexadecimal::from_hex;
+
+/// Syncs a file or a directory.
+fn sync(path: &Path) -> io::Result<()> {
+    OpenOptions::new().read(true).open(path)?.sync_all()
+}

@@ -10,7 +10,7 @@ use taranis_runtime::{
     mem::dir_lock::DirectoryLock,
 };
 
-use super::restore::sync;
+use super::sync;
 use crate::{
     admin::local::{
         error::{OperatorError, of_file},

@@ -71,6 +71,10 @@ impl MemberChanges {
         self
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Change> {
+        self.0.iter()
+    }
+
     pub(crate) fn removes(&self, id: i32) -> bool {
         self.0.contains(&Change::Remove(id))
     }

@@ -11,8 +11,7 @@
 pub(crate) mod in_place;
 
 use std::{
-    fs::{self, OpenOptions},
-    io,
+    fs, io,
     os::unix::fs::{MetadataExt as _, lchown},
     path::{Path, PathBuf},
 };
@@ -31,6 +30,7 @@ use taranis_runtime::{
 use taranis_transport::tools::{date, stat::grouped};
 
 use super::private_driver::PrivateDriver;
+use super::sync;
 use crate::{
     admin::{
         local::{
@@ -481,9 +481,4 @@ fn give_to_owner_of(source: &Path, paths: &[impl AsRef<Path>]) -> Result<(), Ope
         }
     }
     Ok(())
-}
-
-/// Syncs a file or a directory.
-pub(in crate::cli) fn sync(path: &Path) -> io::Result<()> {
-    OpenOptions::new().read(true).open(path)?.sync_all()
 }

@@ -14,7 +14,7 @@ use crate::{
     },
     cli::commands::{
         CLI,
-        deployment::{Deployment, VoterChange},
+        deployment::Deployment,
         member_files::{self, quoted},
         show_line,
         stat::DriverDirFlag,
@@ -105,46 +105,21 @@ impl Add {
         };
         self.files
             .prepare(&self.members, self.via.deployment()?.as_ref())?;
-        let mut change = VoterChange::default();
-        if self.voter {
-            change = voters(&self.members);
-        }
-        self.via.send(&all(self.members, add), &change)
+        self.via.send(&all(self.members, add))
     }
 }
 
 impl Ids {
     pub(super) fn promote(self) -> Result<ExitCode, NodeError> {
-        let added = self.ids.clone();
-        self.via.send(
-            &all(self.ids, MemberChanges::promote),
-            &VoterChange {
-                added,
-                ..VoterChange::default()
-            },
-        )
+        self.via.send(&all(self.ids, MemberChanges::promote))
     }
 
     pub(super) fn demote(self) -> Result<ExitCode, NodeError> {
-        let dropped = self.ids.clone();
-        self.via.send(
-            &all(self.ids, MemberChanges::demote),
-            &VoterChange {
-                dropped,
-                ..VoterChange::default()
-            },
-        )
+        self.via.send(&all(self.ids, MemberChanges::demote))
     }
 
     pub(super) fn remove(self) -> Result<ExitCode, NodeError> {
-        let dropped = self.ids;
-        self.via.remove(
-            MemberChanges::new(),
-            &VoterChange {
-                dropped,
-                ..VoterChange::default()
-            },
-        )
+        self.via.remove(MemberChanges::new(), &self.ids)
     }
 }
 
@@ -152,33 +127,14 @@ impl Replace {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         self.files
             .prepare(&self.new, self.via.deployment()?.as_ref())?;
-        let change = VoterChange {
-            dropped: self.old,
-            ..voters(&self.new)
-        };
         self.via
-            .remove(all(self.new, MemberChanges::add_voter), &change)
+            .remove(all(self.new, MemberChanges::add_voter), &self.old)
     }
 }
 
 impl Move {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
-        let placed = self.members.clone();
-        self.via.send(
-            &all(self.members, MemberChanges::move_to),
-            &VoterChange {
-                placed,
-                ..VoterChange::default()
-            },
-        )
-    }
-}
-
-fn voters(new: &[Member]) -> VoterChange {
-    VoterChange {
-        added: new.iter().map(|it| it.id).collect(),
-        dropped: Vec::new(),
-        placed: new.to_vec(),
+        self.via.send(&all(self.members, MemberChanges::move_to))
     }
 }
 
@@ -191,14 +147,11 @@ impl Via {
         }
     }
 
-    /// Sends a request that also removes the dropped members, and says which keys to revoke.
-    fn remove(&self, others: MemberChanges, change: &VoterChange) -> Result<ExitCode, NodeError> {
+    /// Sends a request that also removes the members `ids`, and says which keys to revoke.
+    fn remove(&self, others: MemberChanges, ids: &[i32]) -> Result<ExitCode, NodeError> {
         // The local driver stops if its own member is removed.
-        let (is_encrypted, ids) = (self.is_encrypted()?, &change.dropped);
-        let status = self.send(
-            &ids.iter().copied().fold(others, MemberChanges::remove),
-            change,
-        )?;
+        let is_encrypted = self.is_encrypted()?;
+        let status = self.send(&ids.iter().copied().fold(others, MemberChanges::remove))?;
         for id in ids.iter().filter(|_| is_encrypted) {
             CLI.note(&format!(
                 "Once member {id} has stopped, revoke its key. If init-config or this command wrote the key, \
@@ -221,7 +174,7 @@ impl Via {
     }
 
     /// Sends a request, waits until it has taken effect, updates the deployment, and prints the result.
-    fn send(&self, changes: &MemberChanges, change: &VoterChange) -> Result<ExitCode, NodeError> {
+    fn send(&self, changes: &MemberChanges) -> Result<ExitCode, NodeError> {
         let (node, deployment) = (&self.local.node, self.deployment()?);
         let done = if self.remote.is_used(node)? {
             let mut remote = self.remote.connect(node.cluster_id)?;
@@ -233,7 +186,7 @@ impl Via {
             changes.apply(&member, &self.local.control()?, node.timeout(), show)?
         };
         if let Some(deployment) = deployment
-            && deployment.update(change)?
+            && deployment.update(changes)?
         {
             let root = quoted(deployment.root());
             CLI.note(&format!(

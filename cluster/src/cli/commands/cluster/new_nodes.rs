@@ -12,11 +12,12 @@ use taranis_transport::{driver::encryption::PrivateKey, security::Secret};
 
 use super::new_directories::Model;
 use crate::{
+    admin::local::MemberChanges,
     cli::{
         client::refused,
         commands::{
             CLI,
-            deployment::{Deployment, VoterChange},
+            deployment::Deployment,
             keys,
             member_files::{self, Host, NewFile, ROSTER_MAX, quoted},
         },
@@ -98,11 +99,8 @@ impl NewNodes {
             let voters = deployment.voter_ids()?;
             let is_left =
                 |it: &&Member| !voters.contains(&it.id) && deployment.member_dir(it.id).exists();
-            let placed = new.iter().filter(is_left).cloned().collect();
-            deployment.update(&VoterChange {
-                placed,
-                ..VoterChange::default()
-            })?;
+            let left = new.iter().filter(is_left).cloned();
+            deployment.update(&left.fold(MemberChanges::new(), MemberChanges::move_to))?;
         }
         let model = Model::of(like);
         let signer = Signer::of(like, model.is_some());

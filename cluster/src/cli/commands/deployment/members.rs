@@ -8,25 +8,18 @@ use taranis_runtime::io::whole_file::read_text;
 
 use super::{ADMIN, Deployment, SCRIPT, member_list::MemberList, rewrite};
 use crate::{
+    admin::local::MemberChanges,
     cli::commands::{
         CLI,
         member_files::{quoted, system},
     },
+    consensus::roster::Change,
     node::{
         Member, Members, NodeError, NodeSettings,
         checks::listeners::own_member,
         settings::config_dir::{BACKUP_FILE, NODE_FILE},
     },
 };
-
-/// What a command has changed about the voters.
-#[derive(Debug, Default)]
-pub(crate) struct VoterChange {
-    pub(crate) added: Vec<i32>,
-    pub(crate) dropped: Vec<i32>,
-    /// The members that have these endpoints from now on.
-    pub(crate) placed: Vec<Member>,
-}
 
 impl Deployment {
     pub(crate) fn member_dir(&self, id: i32) -> PathBuf {
@@ -65,14 +58,26 @@ impl Deployment {
     }
 
     /// Records a change that the cluster has made. Returns whether any file has changed.
-    pub(crate) fn update(&self, change: &VoterChange) -> Result<bool, NodeError> {
+    pub(crate) fn update(&self, changes: &MemberChanges) -> Result<bool, NodeError> {
         let _lock = self.lock()?;
         let mut ids = self.voter_ids()?;
         if ids.is_empty() {
             return Ok(false);
         }
-        ids.extend(&change.added);
-        ids.retain(|id| !change.dropped.contains(id));
+        let (mut dropped, mut placed) = (Vec::new(), Vec::new());
+        for change in changes.iter() {
+            match change {
+                Change::AddLearner(_) => {}
+                Change::AddVoter(member) => {
+                    ids.push(member.id);
+                    placed.push(member);
+                }
+                Change::Promote(id) => ids.push(*id),
+                Change::Demote(id) | Change::Remove(id) => dropped.push(*id),
+                Change::Move(member) => placed.push(member),
+            }
+        }
+        ids.retain(|id| !dropped.contains(id));
         ids.sort_unstable();
         ids.dedup();
         let files = self.files(NODE_FILE)?;
@@ -83,7 +88,7 @@ impl Deployment {
         // Another member's file may still have the entry of one whose directory is gone.
         let owns = listed.iter().map(|(_, (own, _))| own);
         let others = listed.iter().flat_map(|(_, (_, all))| all.iter());
-        let known: Vec<_> = change.placed.iter().chain(owns).chain(others).collect();
+        let known: Vec<_> = placed.into_iter().chain(owns).chain(others).collect();
         let entry = |id: &i32| known.iter().find(|it| it.id == *id).copied().cloned();
         let Some(voters) = Members::new(ids.iter().filter_map(entry).collect()) else {
             return Ok(false);
@@ -93,7 +98,7 @@ impl Deployment {
             let learner = entry(&own.id).filter(|it| voters.get(it.id).is_none());
             let all = Members::new(voters.iter().cloned().chain(learner).collect());
             // A removed member's endpoints may belong to its successor now.
-            if let Some(all) = all.filter(|_| !change.dropped.contains(&own.id)) {
+            if let Some(all) = all.filter(|_| !dropped.contains(&own.id)) {
                 has_changed |= set(path, MemberList::Entries, &all.to_string())?;
             }
         }

@@ -22,14 +22,11 @@ use taranis_runtime::{
 };
 use tempfile::NamedTempFile;
 
-pub(crate) use self::{
-    keys::{Revocation, variable_line},
-    members::VoterChange,
-};
+pub(crate) use self::keys::{Revocation, variable_line};
 use super::member_files::{quoted, system};
 use crate::{
     admin::DEPLOYMENT_VARIABLE,
-    cli::{client::refused, restore::sync},
+    cli::{client::refused, sync},
     node::NodeError,
 };
 

@@ -5,8 +5,9 @@ use taranis_runtime::testing::FreshDir;
 use taranis_transport::driver::encryption::PrivateKey;
 
 use super::*;
-use crate::cli::commands::{
-    init_config::InitConfig, keys as key_commands, member_files::parse_member,
+use crate::{
+    admin::local::MemberChanges,
+    cli::commands::{init_config::InitConfig, keys as key_commands, member_files::parse_member},
 };
 
 #[derive(Parser)]
@@ -122,6 +123,37 @@ fn a_rotation_ends_with_the_revocation_of_every_former_key_and_of_no_present_one
 }
 
 #[test]
+fn a_revocation_reaches_a_trust_file_however_it_was_saved() {
+    let saved: [fn(&str, &str) -> String; 4] = [
+        |authority, _| authority.replace(' ', "\t"),
+        |authority, _| authority.replace('=', ""),
+        |authority, client| format!("{client}\r{}", authority.replace('\n', "\r")),
+        |authority, client| format!("{client}\n{}", authority.replace("@authority", "")),
+    ];
+    for (number, saved) in saved.into_iter().enumerate() {
+        let (dir, it) = generate("--production");
+        let key = key_commands::read_with(&dir.join("client/client.key"), PrivateKey::parse);
+        let (key, path) = (key.unwrap(), dir.join("node-1/trusted"));
+        fs::write(&path, saved(&read_text(&path).unwrap(), &key.trust_line())).unwrap();
+        revoked(&it, Revocation::Named(&["client".to_owned()]));
+        let trust = key_commands::read_trust(&path).unwrap();
+        assert_eq!(trust.missing_revocation(&key.named()), None, "{number}");
+        assert_eq!(trust.listed().len(), 1, "{number}");
+    }
+}
+
+#[test]
+fn an_authority_in_a_comment_is_named_again() {
+    let (dir, it) = generate("--production");
+    let (path, other) = (dir.join("client/trusted"), it.issue("ann", "").unwrap());
+    let text = read_text(&path)
+        .unwrap()
+        .replace("@authority", "# @authority");
+    fs::write(&path, text + &other.trust_line()).unwrap();
+    assert_eq!(changed_by(&it, || it.adopt(false)), "client/trusted");
+}
+
+#[test]
 fn mistakes_are_refused_and_change_nothing() {
     let (dir, it) = generate("--production");
     let before = texts(&it);
@@ -139,6 +171,11 @@ fn mistakes_are_refused_and_change_nothing() {
             "no key has the name \"1\"",
         ),
         (add("client", "client"), "a key has this name"),
+        (
+            it.sign(key_commands::generate("client", "").unwrap())
+                .map(drop),
+            "a key has this name",
+        ),
         (add("members", "client"), "both a driver and a group"),
         (add("../x", "client"), "is invalid"),
         (add("x", "node-0"), "a client or a backup"),
@@ -205,14 +242,12 @@ fn a_stolen_or_lost_authority_is_revoked_once_no_key_needs_it() {
 #[test]
 fn a_change_of_voters_reaches_every_script_and_all_settings() {
     let (_dir, it) = generate("--production --insecure");
-    assert_eq!(changed_by(&it, || it.update(&VoterChange::default())), "");
-    let change = VoterChange {
-        added: vec![3],
-        dropped: vec![1],
-        placed: ["3,d", "2,e:7000"]
-            .map(|it| parse_member(it).unwrap())
-            .into(),
-    };
+    assert_eq!(changed_by(&it, || it.update(&MemberChanges::new())), "");
+    let [added, moved] = ["3,d", "2,e:7000"].map(|it| parse_member(it).unwrap());
+    let change = MemberChanges::new()
+        .add_voter(added)
+        .remove(1)
+        .move_to(moved);
     assert_eq!(
         changed_by(&it, || it.update(&change)),
         "admin/run backup/backup.toml client/run node-0/node.toml node-2/node.toml"

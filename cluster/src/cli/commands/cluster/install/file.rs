@@ -20,6 +20,7 @@ use crate::{
             deployment::{TRUSTED, member_list::MemberList},
             member_files::{quoted, system},
         },
+        sync,
     },
     node::{
         NodeError,
@@ -195,7 +196,7 @@ impl StagedFile<'_> {
             keep_old(self.path).map_err(system(self.path))?;
         }
         let renamed = self.file.persist(self.path).map_err(io::Error::from);
-        let synced = renamed.and_then(|_| sync_directory(parent(self.path)));
+        let synced = renamed.and_then(|_| sync(parent(self.path)));
         synced.map_err(system(self.path))
     }
 }
@@ -229,9 +230,5 @@ fn create_directories(dir: &Path) -> io::Result<()> {
     create_directories(parent(dir))?;
     fs::create_dir(dir)?;
     fs::set_permissions(dir, Permissions::from_mode(0o755))?;
-    sync_directory(parent(dir))
-}
-
-fn sync_directory(dir: &Path) -> io::Result<()> {
-    fs::OpenOptions::new().read(true).open(dir)?.sync_all()
+    sync(parent(dir))
 }
