@@ -312,14 +312,16 @@ impl ConductorState {
             }
             ControlRequest::MaxRecordedPositionRequest(one) => {
                 let recording = store.recording(one.recording_id)?;
-                if let Some(position) = recorders.position(recording.id)
+                let position = recorders.max_position(recording);
+                if let Some(position) = position
+                    && position > store.catalog().synced(recording.id)
                     && output_alias(&recording.original_channel).is_some()
                 {
                     let segments = &mut self.segments;
                     segments.sync(client_request, recording, position, &self.services)?;
                     return Ok(Reply::Delegated);
                 }
-                recorders.max_position(recording)
+                position
             }
             ControlRequest::ArchiveIdRequest(_) => Some(self.services.archive_id),
             other => {

@@ -51,7 +51,8 @@ enum Step {
     Compare(Extent, i64, Base, Box<Probe>),
     Copy(i64, Box<VerifiedCopy>),
     SetAside(Changes),
-    Expire(Changes),
+    /// The own recordings are synced, and what has expired is deleted.
+    Finish(Changes),
 }
 
 impl OutputCopy {
@@ -177,7 +178,7 @@ impl OutputCopy {
                     .then(|| self.go_on(end))
             }
             Step::SetAside(changes) => changes.poll(local)?.then(|| self.go_on(0)),
-            Step::Expire(changes) => changes.poll(local)?.then(|| {
+            Step::Finish(changes) => changes.poll(local)?.then(|| {
                 self.service_ids.pop();
                 Step::ListTheirs(Listing::default())
             }),
@@ -194,9 +195,10 @@ impl OutputCopy {
         let remains = |it: &&Extent| it.end > self.done.max(it.start);
         let Some(&theirs) = self.theirs.iter().find(remains) else {
             let expired = self.expired & -TERM_LENGTH;
-            return Step::Expire(Changes::of(
-                own.iter_mut().filter_map(|it| it.expire(expired)),
-            ));
+            // An earlier run may have been killed between its last write and the sync.
+            let mut changes = Vec::from_iter(own.iter().map(|it| Change::Sync(it.id)));
+            changes.extend(own.iter_mut().filter_map(|it| it.expire(expired)));
+            return Step::Finish(Changes::of(changes));
         };
         let mut starts = own.iter().map(|it| it.start);
         let next = starts.find(|it| *it > self.done.max(theirs.start));

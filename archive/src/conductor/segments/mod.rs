@@ -306,7 +306,7 @@ impl Segments {
         self.sealer.add(id, services);
     }
 
-    /// Syncs an active recording up to `position`, and then responds with that position.
+    /// Syncs a recording up to `position`, and then responds with that position.
     pub(super) fn sync(
         &mut self,
         client_request: ClientRequest,

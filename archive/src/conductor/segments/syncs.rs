@@ -1,4 +1,4 @@
-//! Syncs active recordings. A clustered service needs its output stream on disk before a snapshot
+//! Syncs recordings. A clustered service needs its output stream on disk before a snapshot
 //! (`docs/deviations.md`, D-238), and the catalog stores how far each recording is synced (07 §9.1).
 
 use std::{collections::VecDeque, io::ErrorKind, path::PathBuf};

@@ -102,7 +102,7 @@ impl Listing {
 pub(crate) enum Change {
     Stop(i64),
     StopReplays(i64),
-    /// Syncs an active recording (`docs/deviations.md`, D-238).
+    /// Syncs the recording (`docs/deviations.md`, D-238).
     Sync(i64),
     Delete(Deletion),
     /// A hash proves it to be from another history. It gets an alias that no node looks for.
@@ -138,7 +138,7 @@ impl Changes {
             if let Change::SetAside(id) = change {
                 tracing::warn!(
                     "the output stream in recording {id} is from another history, and is kept with \
-                     {}; delete it when you no longer need it",
+                     {}",
                     aside()
                 );
             }

@@ -1,5 +1,7 @@
 //! A consumer gets every message once, or an error.
 
+use taranis_archive::segment::SegmentName;
+
 use super::*;
 use crate::sim::workloads::orders::OUTSIDER;
 
@@ -170,6 +172,38 @@ fn a_backup_that_loses_power_keeps_the_output_before_its_snapshot() {
     exchange.stage.start_all();
     exchange.gateway.command(Command::Resume);
     exchange.assert_whole_everywhere();
+}
+
+/// The second run finds the output complete, although the first has not synced it.
+#[test]
+fn a_backup_that_is_killed_after_its_last_write_syncs_the_output_before_it_lists_the_snapshot() {
+    // The stream ends just after the start of a segment, which is the only one that recovery syncs.
+    let mut exchange = Exchange::traded(100, LONGEST);
+    while exchange.trade(1, LONGEST).cursor.position <= 1 << 20 {}
+    exchange.stage.snapshot(&ALL);
+    // The number of used pages in each segment.
+    let output = |stage: &Stage, at| -> Vec<_> {
+        let end = |segment: SegmentName| {
+            let bytes = stage.read_file(at, &segment.path_in(&data("archive")));
+            let bytes = bytes.unwrap_or_default();
+            bytes.chunks(4_096).filter(|it| it != &[0; 4_096]).count()
+        };
+        segments(stage, at, Stream::Output, None)
+            .into_iter()
+            .map(end)
+            .collect()
+    };
+    let whole = output(&exchange.stage, 0);
+    exchange.stage.start_backup();
+    let is_written = (0..100_000).any(|_| {
+        exchange.stage.run_for(20_000);
+        output(&exchange.stage, BACKUP) == whole
+    });
+    exchange.stage.kill(BACKUP);
+    assert!(is_written && exchange.stage.snapshots(BACKUP).is_empty());
+    exchange.stage.back_up();
+    exchange.stage.cut_power(BACKUP);
+    assert_eq!(output(&exchange.stage, BACKUP), whole);
 }
 
 #[test]
