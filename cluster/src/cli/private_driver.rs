@@ -94,7 +94,10 @@ impl PrivateDriver {
                 let text = entry.lossy_text();
                 let message = text.trim().lines().next_back().unwrap_or_default();
                 lines.push(printable(
-                    message.trim_start_matches("WARNING: ").as_bytes(),
+                    message
+                        .trim_start_matches("WARNING: ")
+                        .trim_start_matches("NOTICE: ")
+                        .as_bytes(),
                 ));
             });
         }

@@ -561,6 +561,12 @@ impl Site {
     fn check(&self, procedure: &str) {
         self.await_answers();
         self.assert_clean_logs(procedure);
+        let members = self.members().into_iter();
+        for id in members.filter(|_| self.build != Build::Released) {
+            let dir = self.shm.join(member(id));
+            let entries = self.run(&format!("{TARANIS} errors --check --dir {}", dir.display()));
+            assert!(!entries.contains("WARN"), "after {procedure}:\n{entries}");
+        }
     }
 }
 

@@ -25,12 +25,14 @@ pub use writer::{DistinctErrorLog, ErrorLogFull, Recorded};
 /// The prefix of an entry that is only a warning, as in Aeron.
 pub const WARNING_PREFIX: &str = "WARN - ";
 
-/// Returns whether an entry of an error log has Aeron's category `WARN`. Java writes the name of an
-/// exception class before the category, and a driver's warnings have a prefix of their own.
+/// Returns whether an entry of an error log has Aeron's category `WARN`, or is less. Java writes the name of an
+/// exception class before the category, and a driver's warnings and notices have prefixes of their own.
 pub fn is_warning(entry: &str) -> bool {
     let message = match entry.split_once(": ") {
         Some((class, message)) if class.starts_with("io.aeron.") => message,
         _ => entry,
     };
-    message.starts_with(WARNING_PREFIX) || message.starts_with("WARNING: ")
+    [WARNING_PREFIX, "WARNING: ", "NOTICE: "]
+        .iter()
+        .any(|it| message.starts_with(it))
 }

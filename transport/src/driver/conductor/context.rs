@@ -93,6 +93,11 @@ impl Context {
         self.reply.warn(self.now.epoch_ms(), text);
     }
 
+    /// Records a fact in the error log that needs no action by itself.
+    pub(super) fn record_notice(&mut self, text: &str) {
+        self.reply.record_notice(self.now.epoch_ms(), text);
+    }
+
     /// Returns whether the conductor may take another client command. The queues to the sender, to
     /// the receiver and for blocking operations must each have room for all that one command can
     /// produce.

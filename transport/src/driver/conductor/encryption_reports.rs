@@ -77,7 +77,7 @@ impl EncryptionReports {
                     tracing::warn!("{text}");
                     context.record_problem(&text);
                 }
-                Report::Warning(text) => context.warn(&text),
+                Report::Notice(text) => context.record_notice(&text),
                 Report::Linked(text, counts) => {
                     let since = context.now_ms().to_le_bytes();
                     // If the counters are used up, the link works without being shown.

@@ -39,7 +39,7 @@ pub(crate) struct Counters {
 #[derive(Debug)]
 pub(crate) enum Report {
     Problem(String),
-    Warning(String),
+    Notice(String),
     /// The first link on a route is up. The text is the peer's name and the two addresses.
     Linked(String, LinkCounts),
 }
@@ -115,7 +115,7 @@ impl Reporter {
         if hosts.len() < HOSTS_MAX && hosts.insert(peer.ip()) {
             self.send(match problem {
                 // A peer that is not running is normal in Aeron.
-                Problem::Unanswered | Problem::Unconfirmed => Report::Warning(text()),
+                Problem::Unanswered | Problem::Unconfirmed => Report::Notice(text()),
                 _ => Report::Problem(text()),
             });
         }

@@ -171,6 +171,11 @@ impl Reply {
         self.log(now_ms, 0, &format!("WARNING: {warning}\n"));
     }
 
+    /// Records a notice in the error log without incrementing the error counter.
+    pub(crate) fn record_notice(&mut self, now_ms: i64, notice: &str) {
+        self.log(now_ms, 0, &format!("NOTICE: {notice}\n"));
+    }
+
     /// Logs that a receiver has rejected a publication's stream, and notifies the clients.
     pub(crate) fn publication_error(&mut self, now_ms: i64, error: &ErrorFrame) {
         let text = format!(
