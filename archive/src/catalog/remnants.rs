@@ -68,7 +68,7 @@ pub(super) fn keep(
         })?;
         tracing::warn!(
             "recovery cut off the bytes of recording {recording_id} from position {position} on \
-             and saved them in {kept}; remove that file if you don't need it"
+             and saved them in {kept}, in case you need them"
         );
     }
     Ok(())

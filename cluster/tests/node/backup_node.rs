@@ -207,18 +207,6 @@ pub(crate) fn restore(from: (&Path, &Path), to: (&Path, &Path)) {
     }
 }
 
-/// Deletes the mark files, because Aeron would wait until those of a dead process time out.
-pub(crate) fn delete_marks(directories: (&Path, &Path)) {
-    for directory in [directories.0, directories.1] {
-        for file in fs::read_dir(directory).unwrap() {
-            let path = file.unwrap().path();
-            if path.to_string_lossy().contains("-mark") {
-                fs::remove_file(path).unwrap();
-            }
-        }
-    }
-}
-
 impl Drop for BackupNode {
     fn drop(&mut self) {
         self.kill();

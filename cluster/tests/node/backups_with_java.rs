@@ -8,7 +8,7 @@ use taranis_runtime::testing::{FreshDir, peer::Peer};
 use taranis_transport::counters::type_id;
 
 use crate::{
-    backup_node::{BackupNode, counter_of, delete_marks, restore},
+    backup_node::{BackupNode, counter_of, restore},
     backups::{committed, members},
     bidder::Bidder,
     harness::{Nodes, TIMEOUT},
@@ -56,7 +56,6 @@ fn our_cluster_is_restored_from_a_backup_that_aeron_has_taken() {
     });
     java.finish(TIMEOUT).unwrap();
     let (archive, cluster) = (theirs.join("archive"), theirs.join("cluster"));
-    delete_marks((&archive, &cluster));
     for id in ALL {
         nodes.kill(id);
         let node = (&*nodes.archive_dir(id), &*nodes.cluster_dir(id));
@@ -124,7 +123,6 @@ fn aeron_and_taranis_members_start_from_our_backup_of_an_aeron_cluster() {
     let (driver, cluster) = (fresh.join("two/0/driver"), fresh.join("two/0/cluster"));
     let archive = fresh.join("two/0/archive");
     backup.restore((&archive, &cluster));
-    delete_marks((&archive, &cluster));
     let mut modules = start("two").unwrap();
     modules.ready(TIMEOUT).unwrap();
     let mut service = service_on(&driver, &cluster).unwrap();

@@ -247,9 +247,7 @@ impl Inspector {
         let path = saving.path.display();
         match saved {
             Ok(()) => {
-                tracing::warn!(
-                    "what is cut off is saved in {path}; remove that file if you don't need it"
-                );
+                tracing::warn!("what is cut off is saved in {path}, in case you need it");
                 self.link.send(Report::Saved(saving.start));
             }
             Err(failure) => health.report_error(&format!("{path} could not be saved: {failure}")),

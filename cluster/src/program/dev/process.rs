@@ -16,9 +16,13 @@ use crate::{
     program::{
         CLI,
         local_node::LocalNode,
-        member_files::{self, quoted, system},
+        member_files::{self, system},
     },
 };
+
+/// The advice for a directory that another build has written.
+const AFRESH: &str = "To keep the data, undo the change, or put it into a new version of the service. \
+    To start afresh, choose another --dir.";
 
 /// The settings that suit three nodes on one machine: small buffers, and a quick failover.
 const SETTINGS: [&str; 7] = [
@@ -116,16 +120,6 @@ impl NodeProcess {
             .collect()
     }
 
-    /// Returns the advice for a directory that another build has written.
-    fn afresh(&self) -> String {
-        let root = self.command.get_current_dir().map(quoted);
-        format!(
-            "To keep the data, undo the change, or put it into a new version of the service. \
-             To start afresh, delete {}.",
-            root.unwrap_or_default()
-        )
-    }
-
     /// Notices the node's exit, and restarts a killed node. An exit with an error is an error, and so is a
     /// first replay that differs.
     pub(super) fn supervise(&mut self, is_ready: bool) -> Result<(), NodeError> {
@@ -142,8 +136,7 @@ impl NodeProcess {
                     by: format!("node {id}"),
                     why: format!(
                         "this build treats the old log differently than the build that has written it, so \
-                         the cluster does not start.\n{}",
-                        self.afresh()
+                         the cluster does not start.\n{AFRESH}"
                     ),
                 });
             }
@@ -170,7 +163,7 @@ impl NodeProcess {
             let name = name.unwrap_or_default().display();
             format!("\nFor a new cluster on free ports, run `{name} dev --port 0`.")
         } else if last.contains("Typed::then") || last.contains("but this build supports") {
-            format!("\n{}", self.afresh())
+            format!("\n{AFRESH}")
         } else {
             String::new()
         };

@@ -301,7 +301,7 @@ fn dev_passes_on_a_variable_and_says_how_to_start_afresh_after_an_edit() {
         project.variables = vec![("BUILD", build)];
         let text = output(&project, "dev --dir data");
         assert!(
-            text.contains(expected) && text.contains("To start afresh, delete "),
+            text.contains(expected) && text.contains("To start afresh, choose another --dir"),
             "{text}"
         );
     }
