@@ -8,7 +8,8 @@ use taranis_runtime::config::Setting;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Rules {
     /// Aeron's original rules, exactly as in spec 09 §5 to §13. They can lose acknowledged data
-    /// (§19.3), so use them only for comparison and tests.
+    /// (§19.3), so only the model test runs them, and a node refuses them.
+    #[doc(hidden)]
     Aeron,
     /// The stricter rules (§19.4 P, F, C, G, R, X and D), which keep acknowledged data from being
     /// lost, with Aeron's way of counting votes. Use them in a cluster in which some members run

@@ -193,9 +193,9 @@ settings! {
         pub app_version: i32 = "1" via crate::consensus::versions::packed, env none,
             allowed "MAJOR.MINOR.PATCH with numbers up to 255, or the packed number; not 0" if |v: &i32| (1..=0xFF_FF_FF).contains(v);
         /// The consensus rules, which must be the same on every member. `strict` loses no
-        /// acknowledged data, `mixed` is for a cluster that includes Java members, and `aeron` is
-        /// for comparison.
-        pub rules: Rules = "strict", env "TARANIS_CLUSTER_RULES", allowed "strict, mixed or aeron";
+        /// acknowledged data, and `mixed` is for a cluster that includes Java members.
+        pub rules: Rules = "strict", env "TARANIS_CLUSTER_RULES",
+            allowed "strict or mixed" if |v: &Rules| v.is_strict_or_mixed();
         /// Treats this node's state as complete although the node looks new, so that the cluster
         /// can start without all members. Use it for one start only, and never leave it set.
         pub bootstrap: bool = "false", env "TARANIS_CLUSTER_BOOTSTRAP", allowed "true or false";

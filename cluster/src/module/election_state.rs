@@ -184,7 +184,7 @@ impl Election {
     #[inline]
     fn observe(&self, recording: &mut LogRecording, log: &Log) -> Observed {
         let recorded = recording.recorded();
-        let image = log.image(recorded.position(), self.settings.rules);
+        let image = log.image(recorded.position());
         let is_called = self.common.called.is_some() && !self.leads();
         let is_ending = is_called || image.is_some_and(|image| image.closed);
         Observed {

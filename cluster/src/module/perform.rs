@@ -199,7 +199,7 @@ fn warn(report: Report, seed_term: Option<i64>) {
             "no member runs Java: set cluster.rules = \"strict\" on one member after the other. Until then answered messages are as safe, and elections take longer"
         ),
         Report::Hole { term } if Some(term) < seed_term => tracing::warn!(
-            "a member is kept out: it lacks the snapshot that this log was seeded from, and follows Aeron's rules, by which it copies none. Start it on a copy of a stopped member's directories"
+            "a member is kept out: it lacks the snapshot that this log was seeded from, and runs Java, which copies none. Start it on a copy of a stopped member's directories"
         ),
         Report::Hole { term } => tracing::warn!(
             term,

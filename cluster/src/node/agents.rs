@@ -243,7 +243,7 @@ pub(crate) fn module(
     let mut archive = ArchiveLogin::new(archive);
     archive.set_credentials(start.credentials.to_archives.clone());
     let setup = ModuleSetup {
-        repair: links.repair.filter(|_| context.rules.is_strict_or_mixed()),
+        repair: links.repair,
         aeron,
         context,
         files,

@@ -108,7 +108,7 @@ fn unknown_and_bad_keys_name_file_key_value_and_what_is_allowed() {
     for expected in [
         "bad.toml:2: cluster.member: there is no such key; did you mean `members`?",
         "bad.toml:3: cluster.members: `0,a:1` is invalid; expected members `id,ingress,",
-        "bad.toml:4: cluster.rules: `raft` is invalid; expected strict, mixed or aeron",
+        "bad.toml:4: cluster.rules: `raft` is invalid; expected strict or mixed",
         "bad.toml:5: arcive: there is no such key; did you mean `archive`?",
     ] {
         assert!(complaint.contains(expected), "{complaint}");

@@ -172,7 +172,7 @@ fn the_request_command_learns_that_its_request_was_applied() {
 
 #[test]
 fn the_request_command_says_so_if_the_cluster_cannot_tell_what_was_applied() {
-    let rules = [("cluster", "rules = \"aeron\"")];
+    let rules = [("cluster", "rules = \"mixed\"")];
     let error = request_across_a_restart("node-once-unknown", &rules);
     assert!(error.contains("it is not sent again"), "{error}");
 }

@@ -233,7 +233,7 @@ impl ActivationNeeds<'_> {
     /// Returns whether a leader appends a record of types.
     #[inline]
     pub(super) fn records_types(&self) -> bool {
-        self.services.reports().has_typed_service() && self.context.rules.is_strict_or_mixed()
+        self.services.reports().has_typed_service()
     }
 
     /// Stops a member whose log has an activation that its build lacks. It would otherwise find that out only

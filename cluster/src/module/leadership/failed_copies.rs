@@ -22,8 +22,7 @@ pub(crate) fn report_of(from: Code, reason: Reason, election: &Election) -> Opti
         from,
         Code::FollowerLogReplication | Code::FollowerCatchupAwait | Code::FollowerCatchup
     );
-    let may_elect =
-        election.settings().rules.is_strict_or_mixed() && !election.common().is_impaired();
+    let may_elect = !election.common().is_impaired();
     (was_copying && reason.is_failure() && may_elect).then(|| CopyFailure {
         log_position: election.append().position(),
         member_id: election.settings().member_id,

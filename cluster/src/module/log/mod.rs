@@ -36,7 +36,6 @@ use crate::{
         },
         protocol,
         quorum::Committed,
-        rules::Rules,
         term_history::TermEvent,
         time_unit::LogCompatibility,
         versions::{LogFormat, is_activation, without_service_version},
@@ -342,15 +341,14 @@ impl Log {
     /// uncommitted tail will never be announced as committed, and readers that wait for that keep
     /// the image open.
     ///
-    /// Except under Aeron's rules, an image also counts as closed if it lacks data that the leader
+    /// An image also counts as closed if it lacks data that the leader
     /// can no longer retransmit, so that the follower catches up from a replay.
-    pub(crate) fn image(&self, recorded: i64, rules: Rules) -> Option<protocol::Image> {
+    pub(crate) fn image(&self, recorded: i64) -> Option<protocol::Image> {
         let reading = self.reading.as_ref().filter(|reading| reading.is_live)?;
         let end_of_stream = recorded >= reading.image.info().end_of_stream_position();
-        let is_given_up = rules.is_strict_or_mixed() && self.is_overrun;
         Some(protocol::Image {
             position: recorded,
-            closed: end_of_stream || is_given_up || reading.image.is_closed(),
+            closed: end_of_stream || self.is_overrun || reading.image.is_closed(),
             end_of_stream,
         })
     }

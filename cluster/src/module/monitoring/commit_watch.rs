@@ -160,9 +160,7 @@ impl CommitWatch {
         let (election, now_ns) = (needs.election, needs.now.mono_ns);
         let interval_ns = election.settings().leader_heartbeat_interval_ns;
         self.waits.committing.waiting_since(now_ns - interval_ns)?;
-        let is_due = now_ns >= self.sent_due_ns
-            && election.leads()
-            && election.settings().rules.is_strict_or_mixed();
+        let is_due = now_ns >= self.sent_due_ns && election.leads();
         let log = needs.leader_log.publication().filter(|_| is_due)?;
         self.sent_due_ns = now_ns + interval_ns;
         let counters = needs.aeron.counters();

@@ -162,9 +162,7 @@ impl Component for StateExchange {
 
     fn poll(&mut self, needs: &mut StateExchangeNeeds<'_>) -> Result<usize, ModuleError> {
         let (settings, now_ns) = (needs.election.settings(), needs.now.mono_ns);
-        if settings.rules.is_strict_or_mixed() {
-            self.send(needs);
-        }
+        self.send(needs);
         let heard = &mut needs.member_states.heard;
         heard.retain(|it| now_ns - it.at_ns < CLOCK_VALID_NS && needs.members.get(it.id).is_some());
         let valid_ns = settings

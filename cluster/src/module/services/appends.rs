@@ -66,9 +66,6 @@ impl Component for ServiceAppends {
         let Some(log) = needs.leader_log.publisher_mut().filter(|_| may_append) else {
             return Ok(0);
         };
-        if !needs.context.rules.is_strict_or_mixed() {
-            std::mem::take(needs.requests.types());
-        }
         let appended = needs.requests.append(log, time.timestamp, needs.faults);
         appended.map_err(|_| ModuleError::LogEnded)
     }

@@ -30,7 +30,6 @@ use crate::{
         exactly_once::Change,
         members::Members,
         quorum::Committed,
-        rules::Rules,
     },
     module::{ModuleContext, monitoring::problem::Problem},
 };
@@ -304,13 +303,10 @@ impl Sessions {
         let &ModuleContext {
             member_id,
             cluster_id,
-            rules,
             ..
         } = self.messenger.settings();
         self.messenger.follow(leadership_term_id, member_id);
-        if rules != Rules::Aeron {
-            self.ids.skip();
-        }
+        self.ids.skip();
         self.open.unbind_all();
         self.open.for_each_mut(|session| {
             if !session.is_open() {

@@ -130,8 +130,7 @@ impl Component for Snapshots {
     ) -> Result<(), ModuleError> {
         match *event {
             Event::TakeSnapshot(at) => {
-                let is_catching_up =
-                    !needs.election.is_closed() && needs.context.rules.is_strict_or_mixed();
+                let is_catching_up = !needs.election.is_closed();
                 if is_catching_up && at.log_position > self.superseded_before {
                     let member_id = needs.own.id;
                     needs

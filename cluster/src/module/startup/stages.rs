@@ -375,19 +375,14 @@ impl Starting {
             (Step::Stop(_) | Step::Describe(_), None) => {
                 recovering.step = Step::Find(0, Request::default());
             }
-            (Step::Stop(_), Some(id))
-                if context.rules.is_strict_or_mixed() && lost_log::is_former_archive(files) =>
-            {
+            (Step::Stop(_), Some(id)) if lost_log::is_former_archive(files) => {
                 recovering.step = reset(files, id, faults);
             }
             (Step::Stop(request), Some(id)) => {
                 match archive.ask(request, |session| session.stop_recording_by_identity(id)) {
                     Ok(Some(_)) => recovering.step = Step::Describe(Request::default()),
                     Ok(None) => {}
-                    Err(error)
-                        if error.is_refusal(ErrorCode::UnknownRecording)
-                            && self.context.rules.is_strict_or_mixed() =>
-                    {
+                    Err(error) if error.is_refusal(ErrorCode::UnknownRecording) => {
                         recovering.step = reset(files, id, faults);
                     }
                     Err(error) => return Err(error.into()),

@@ -114,9 +114,6 @@ impl JoinLog {
                     let recording_id = *recording_id;
                     return Ok(Progress::Done(Outcome::Joined { recording_id }));
                 }
-                if self.role == Role::Leader && join.has_timed_out(needs) {
-                    return Err(ModuleError::LeadsWithoutServices);
-                }
             }
         }
         Ok(Progress::Pending)

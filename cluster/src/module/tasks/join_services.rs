@@ -10,9 +10,6 @@ use crate::{
 /// How long the node waits for its services before it goes on without those that can read the
 /// missed part of the log from the archive.
 pub(super) const LATE_NS: i64 = 500_000_000;
-/// The number of heartbeat timeouts for which a leader waits for its first service. It then steps
-/// down, since another member may have a running service.
-const ALONE_TIMEOUTS: i64 = 3;
 
 /// A request for the services to join a log stream.
 #[derive(Debug)]
@@ -87,17 +84,5 @@ impl JoinServices {
             );
         }
         true
-    }
-
-    /// Returns whether a leader should stop waiting for its services and let another member lead.
-    /// This is for Aeron's rules, under which members do not say whether they are late.
-    pub(super) fn has_timed_out(&self, needs: &TaskNeeds<'_>) -> bool {
-        let timeouts_ns = needs.context.leader_heartbeat_timeout.0 * ALONE_TIMEOUTS;
-        let waited_ns = self.requested_ns.map_or(0, |at| needs.now.mono_ns - at);
-        let has_others = needs.members.voter_count() > 1;
-        !needs.context.rules.is_strict_or_mixed()
-            && has_others
-            && needs.services.read_from_archive()
-            && waited_ns > timeouts_ns
     }
 }

@@ -68,7 +68,6 @@ pub(super) struct Facts {
     pub(super) resignation_ns: Option<i64>,
     pub(super) is_transferring: bool,
     pub(super) may_transfer: bool,
-    pub(super) may_resign: bool,
 }
 
 /// What one decision passes on to the next.
@@ -123,8 +122,7 @@ pub(super) fn decide(facts: &Facts, mut memory: Memory) -> (Option<(Action, Stal
         // The service may be working off a backlog.
         Stall::Service(_) if facts.applying_ns < oldest_ns => return (None, memory),
         Stall::Service(_) if facts.may_transfer && !memory.has_tried_transfer => Action::Transfer,
-        _ if facts.may_resign => Action::Resign,
-        _ => return (None, memory.after_stall()),
+        _ => Action::Resign,
     };
     memory.has_tried_transfer |= action == Action::Transfer;
     if backs_off {

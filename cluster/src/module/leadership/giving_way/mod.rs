@@ -46,9 +46,7 @@ pub(crate) struct GivingWay {
 impl GivingWay {
     pub(crate) fn poll(&mut self, waits: &Waits, needs: &mut CommitWatchNeeds<'_>) {
         let (election, now_ns) = (needs.election, needs.now.mono_ns);
-        if election.settings().rules.is_strict_or_mixed() {
-            self.tell_others(waits, needs);
-        }
+        self.tell_others(waits, needs);
         let Some(leading) = election.state().leading() else {
             return;
         };
@@ -63,7 +61,7 @@ impl GivingWay {
             .max(waits.committing.age_ns(now_ns));
         if waited_ns < late_ns(election.settings()) {
             self.failed_copies.on_progress();
-        } else if election.settings().rules.is_strict_or_mixed() {
+        } else {
             self.probes.send(needs);
         }
         let decided;
@@ -118,15 +116,14 @@ impl GivingWay {
         let (election, now_ns) = (needs.election, needs.now.mono_ns);
         let (common, settings) = (election.common(), election.settings());
         let since_ns = now_ns - settings.leader_heartbeat_timeout_ns / 2;
-        let may_resign = settings.rules.is_strict_or_mixed();
         // A successor must have the log, which a leader that is still starting passes on first.
-        let service = waits.applying.waiting_since(since_ns).filter(|_| {
-            election.state().code() != Code::LeaderLogReplication
-                && (may_resign || election.leads() && !needs.leader_log.has_room())
-        });
+        let service = waits
+            .applying
+            .waiting_since(since_ns)
+            .filter(|_| election.state().code() != Code::LeaderLogReplication);
         let stalls = [
             service.map(|end| Stall::Service(end.max(leading.base))),
-            (self.stall_of_log(since_ns, waits, needs)).filter(|_| may_resign),
+            self.stall_of_log(since_ns, waits, needs),
         ];
         let is_ending = [Activity::Termination, Activity::Leaving].map(|it| needs.control.has(it));
         if stalls == [None; 2] || is_ending.contains(&true) || settings.appointed_leader.is_some() {
@@ -147,7 +144,6 @@ impl GivingWay {
             is_transferring: needs.control.has(Activity::Transfer),
             may_transfer: election.leads()
                 && transfer_refusal(None, election, needs.control, now_ns).is_none(),
-            may_resign,
         }
     }
 

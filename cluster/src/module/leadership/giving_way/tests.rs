@@ -59,7 +59,6 @@ fn facts(stall: Stall, voters: &[Voter]) -> Facts {
         quorum: 2,
         append: 2 * AT,
         may_transfer: true,
-        may_resign: true,
         ..Facts::default()
     }
 }
@@ -111,7 +110,7 @@ fn a_leader_gives_way_only_to_voters_that_would_do_better() {
 #[test]
 fn circumstances_change_when_and_how_it_gives_way() {
     type Row = (Stall, fn(&mut Facts), Option<(i64, Action)>);
-    let table: [Row; 8] = [
+    let table: [Row; 7] = [
         (
             Service(AT),
             |it| it.may_transfer = false,
@@ -122,11 +121,6 @@ fn circumstances_change_when_and_how_it_gives_way() {
             Service(AT),
             |it| it.snapshot_ns = Some(0),
             Some((1_900, Transfer)),
-        ),
-        (
-            Service(AT),
-            |it| (it.may_transfer, it.may_resign) = (false, false),
-            None,
         ),
         (
             Service(2 * AT),

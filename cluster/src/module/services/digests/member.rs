@@ -78,8 +78,7 @@ impl Component for DigestExchange {
                 sent: digest.sent * i64::from(needs.comparison.votes_on_output()),
                 ..digest
             };
-            // Under Aeron's rules the other members may run Aeron, which would drop the digest.
-            if needs.context.rules.is_strict_or_mixed() && needs.comparison.votes() {
+            if needs.comparison.votes() {
                 needs.peers.send_message(To::All, &digest)?;
             }
             self.compare(digest, needs);

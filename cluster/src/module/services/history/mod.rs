@@ -36,7 +36,7 @@ const LAST_POLLS: usize = 40;
 needs! {
     struct HistoryNeeds;
     mut: services, requests, checkpoints, comparison, recording_log, faults, outbox;
-    ref: context, own, members, log, now, counters, election;
+    ref: own, members, log, now, counters, election;
 }
 
 /// How far the comparison of one series of a service has come.
@@ -92,7 +92,7 @@ impl Create for History {
             services: ids.into_iter().flat_map(series_of).map(progress).collect(),
             start,
             comparison_end: None,
-            asks_leader: needs.context.rules.is_strict_or_mixed(),
+            asks_leader: true,
             questions: Questions::default(),
         }
     }
@@ -179,7 +179,6 @@ impl History {
         let stored = needs.checkpoints.first_from(own.service_id, own.place());
         // A long state is hashed so rarely that its first digest may follow the end of the comparison.
         let is_late = own.is_of_whole_state()
-            && needs.context.rules.is_strict_or_mixed()
             && needs.election.following().is_some()
             && self.comparison_end.is_some_and(|end| own.position <= end.1);
         let asks_leader = self.asks_leader || is_late;

@@ -133,9 +133,7 @@ impl Component for ClientIngress {
         let changes = usize::from(ingress.has_image_changes());
         let (sessions, time) = (&mut *needs.sessions, needs.log.time(*needs.now));
         let mut role = needs.leader_log.session_role(needs.election.leads());
-        if let SessionRole::Leader(log) = &mut role
-            && needs.context.rules.is_strict_or_mixed()
-        {
+        if let SessionRole::Leader(log) = &mut role {
             let progress = Progress {
                 appended: log.position(),
                 committed: needs.log.applied(),

@@ -99,17 +99,6 @@ fn a_leader_whose_service_hangs_needs_only_one_successor() {
 }
 
 #[test]
-fn under_aerons_rules_a_leader_whose_disk_hangs_stays() {
-    let (mut stage, leader) = start(|settings| {
-        set_timeout(settings);
-        settings.cluster.context.rules = Rules::Aeron;
-    });
-    stage.call(1);
-    stage.stall_disk(leader, FOR_GOOD_NS);
-    assert_stays(&mut stage, leader);
-}
-
-#[test]
 fn a_follower_whose_service_hangs_succeeds_neither_a_dead_nor_a_stopped_leader() {
     for end in [Stage::kill, Stage::terminate] {
         for (hung, sound) in [(1, 2), (2, 1)] {

@@ -162,7 +162,7 @@ fn expect(place: &Fixture, command: &str, expected: &str) -> String {
 
 #[test]
 fn a_client_is_compared_with_a_later_service_under_all_rules() {
-    for rules in ["strict", "mixed", "aeron"] {
+    for rules in ["strict", "mixed"] {
         let place = Fixture::new("typed-second");
         let _node = start_two(&place, rules, Silent, Typed::<Own>::default());
         expect(&place, "other-request", MOVED);

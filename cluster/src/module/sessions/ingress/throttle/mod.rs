@@ -55,7 +55,7 @@ pub(in crate::module::sessions) struct Allowance {
 }
 
 impl Allowance {
-    /// The allowance under Aeron's rules, which have no throttle.
+    /// The allowance until the throttle has given one.
     pub(in crate::module::sessions) const UNLIMITED: Self = Self {
         limit: i64::MAX,
         message_limit: i64::MAX,
