@@ -54,18 +54,6 @@ settings! {
         /// checksums writes directly on ext4 and XFS, except for the output streams of services.
         pub write_mode: WriteMode = "auto", env "TARANIS_ARCHIVE_WRITE_MODE",
             allowed "auto, buffered or direct";
-        /// Whether streams with `alias=snapshot` use direct I/O regardless of `write_mode`, if the
-        /// file system supports it. Snapshots are large and not read again soon, and filling the
-        /// page cache with them would stall the recording of the log.
-        pub direct_snapshots: bool = "true", env "TARANIS_ARCHIVE_DIRECT_SNAPSHOTS", allowed "true or false";
-        /// How many of a recording's last segment files may lose data in a power failure at sync
-        /// level 0. With 1, a full segment is synced before the next one is written.
-        pub unsynced_segments: usize = "16", env "TARANIS_ARCHIVE_UNSYNCED_SEGMENTS",
-            allowed "1 to 16" if |count: &usize| (1..=crate::recorder::UNSYNCED_SEGMENTS).contains(count);
-        /// What to do at startup with a recording's last frame if it may be torn and nothing proves
-        /// that it is intact.
-        pub torn_tail: TornTail = "refuse", env "TARANIS_ARCHIVE_TORN_TAIL",
-            allowed "refuse (do not start, like Aeron's archive) or cut (discard the frame)";
     }
 }
 
@@ -85,15 +73,6 @@ pub enum WriteMode {
     Direct,
 }
 
-/// The policy for a recording's last frame if it may be torn (07 §9).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TornTail {
-    /// The archive refuses to start, so that an operator can inspect the frame.
-    Refuse,
-    /// The frame is cut off.
-    Cut,
-}
-
 impl Setting for WriteMode {
     fn parse(text: &str) -> Option<Self> {
         match text {
@@ -109,24 +88,6 @@ impl Setting for WriteMode {
             Self::Auto => "auto",
             Self::Buffered => "buffered",
             Self::Direct => "direct",
-        }
-        .to_owned()
-    }
-}
-
-impl Setting for TornTail {
-    fn parse(text: &str) -> Option<Self> {
-        match text {
-            "refuse" => Some(Self::Refuse),
-            "cut" => Some(Self::Cut),
-            _ => None,
-        }
-    }
-
-    fn show(&self) -> String {
-        match self {
-            Self::Refuse => "refuse",
-            Self::Cut => "cut",
         }
         .to_owned()
     }
@@ -165,9 +126,10 @@ impl Context {
     }
 
     /// Returns whether a channel is a snapshot that should use direct I/O although `write_mode` is
-    /// not direct.
+    /// not direct. Snapshots are large and not read again soon, and filling the page cache with them
+    /// would stall the recording of the log.
     pub(crate) fn prefers_direct(&self, channel: &str) -> bool {
-        self.direct_snapshots && self.write_mode != WriteMode::Direct && is_snapshot(channel)
+        self.write_mode != WriteMode::Direct && is_snapshot(channel)
     }
 
     /// Returns the durability that a write of recorded data must reach to be complete.

@@ -60,11 +60,11 @@ pub enum CatalogError {
         /// The malformed name.
         problem: BadSegmentName,
     },
-    /// The last frame of a recording may be torn, and `torn_tail` is set to refuse. No file was
+    /// The last frame of a recording may be torn. No file was
     /// changed.
     #[error(
         "Found potentially incomplete last fragment straddling page boundary in file: {path}\n\
-         Run `ArchiveTool verify` for corrective action! (The fragment begins at byte {begin}; torn_tail=cut cuts it off.)"
+         Run `ArchiveTool verify` for corrective action! (The fragment begins at byte {begin}; `taranis archive verify --cut-torn-tail` cuts it off.)"
     )]
     Torn {
         /// The segment file.

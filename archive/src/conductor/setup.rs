@@ -36,10 +36,10 @@ use crate::{
         self, Catalog, CatalogError,
         last_run::{LastRun, Run},
         mapped_note,
-        repair::{Recovered, Rules, repair_at},
+        repair::{Recovered, Rules, TornTail, repair_at},
         setup::at,
     },
-    context::{Context, TornTail, WriteMode},
+    context::{Context, WriteMode},
     mark::{self, ArchiveMark, ArchiveMarkError},
     recorder::{
         Evidence, Mapping, Progress, RecordingSession, progress,
@@ -420,7 +420,7 @@ fn recover(
     let Run { writes, checksum } = last.run.unwrap_or_else(|| Run::unknown(context));
     let rules = Rules {
         torn_tail: match writes.durability {
-            Durability::Taken => context.torn_tail,
+            Durability::Taken => TornTail::Refuse,
             // All acknowledged data was synced, so a possibly torn frame was never acknowledged.
             Durability::OnDisk => TornTail::Cut,
         },

@@ -12,10 +12,9 @@ use super::{ToolError, at};
 use crate::{
     catalog::{
         Recording,
-        repair::{Rules, plan},
+        repair::{Rules, TornTail, plan},
         walk::Window,
     },
-    context::TornTail,
     frame::{FrameHeader, HEADER},
     recorder::{Evidence, progress},
     segment::{SegmentFiles, SegmentName},

@@ -7,10 +7,10 @@ use taranis_archive::{
     catalog::{
         Catalog, Extension, Recording,
         recover::run_tag,
-        repair::{Rules, repair},
+        repair::{Rules, TornTail, repair},
     },
     checksum::Checksum,
-    context::{TornTail, WriteMode},
+    context::WriteMode,
     recorder::{Evidence, Progress, ProgressSlot, Writer, WriterSettings, progress},
 };
 use taranis_runtime::{

@@ -8,10 +8,10 @@ use taranis_archive::{
         self, Extension, Recording, Stop,
         layout::FILE_NAME,
         recover::run_tag,
-        repair::{Rules, repair},
+        repair::{Rules, TornTail, repair},
     },
     checksum::Checksum,
-    context::{TornTail, WriteMode},
+    context::WriteMode,
     recorder::{Evidence, Progress, progress},
 };
 use taranis_runtime::{

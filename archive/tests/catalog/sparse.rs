@@ -6,10 +6,9 @@ use std::{ops::Range, path::PathBuf};
 use taranis_archive::{
     catalog::{
         Catalog, CatalogError, Stop,
-        repair::{Rules, repair},
+        repair::{Rules, TornTail, repair},
     },
     checksum::Checksum,
-    context::TornTail,
     recorder::Evidence,
 };
 use taranis_runtime::{

@@ -21,9 +21,7 @@ const SEGMENT: u64 = 4 << 20;
 fn append(node: &OurNode, stop: i64, numbers: std::ops::Range<usize>) -> i64 {
     let (mut client, mut application) = (node.client(), node.client());
     let mut archive = Archive::connect(&mut client, node.context()).unwrap();
-    // The `snapshot` alias makes the archive free the stopped recording's unused blocks without a
-    // delay.
-    let text = format!("{CHANNEL}|alias=snapshot|session-id={}", numbers.start);
+    let text = format!("{CHANNEL}|session-id={}", numbers.start);
     let mut channel = ChannelUri::parse(&text).unwrap();
     channel.set_initial_position(stop, 7, 65_536).unwrap();
     let (channel, source) = (channel.to_string(), SourceLocation::Local);
@@ -60,7 +58,6 @@ fn a_stopped_recording_frees_its_unused_blocks_and_can_be_extended_in_every_writ
     for (run, (mode, level)) in modes.into_iter().enumerate() {
         node.restart_with(|storage| {
             storage.segment_file_length = Bytes(SEGMENT);
-            storage.direct_snapshots = false;
             storage.write_mode = mode;
             storage.file_sync_level = level;
         });

@@ -47,7 +47,6 @@ fn child_that_records() {
         dir: directory.clone(),
         segment_file_length: Bytes(64 << 10),
         write_mode,
-        direct_snapshots: env::var(MODE).unwrap() != "buffered-snapshot",
         file_sync_level: 0,
         record_checksum: None,
         ..Storage::default()
@@ -74,7 +73,7 @@ fn child_that_records() {
 fn record(driver: &Path, from: Option<i64>) -> i64 {
     let (mut application, mut conversation) = (client(driver), client(driver));
     let mut archive = Archive::connect(&mut conversation, context()).unwrap();
-    let alias = env::var(MODE).unwrap().replace("buffered-", "");
+    let alias = env::var(MODE).unwrap();
     let mut channel =
         ChannelUri::parse(&format!("aeron:ipc?term-length=64k|alias={alias}")).unwrap();
     channel
@@ -210,17 +209,12 @@ fn a_direct_recording_makes_no_plain_write_to_a_segment() {
 /// `O_DIRECT`.
 #[test]
 fn plain_writes_to_a_segment_are_seen() {
-    for mode in ["buffered", "buffered-snapshot"] {
-        let Some(traced) = record_under_strace(mode) else {
-            return;
-        };
-        assert!(
-            traced.opened >= 3 && traced.opened_direct == 0,
-            "{mode}: {traced:?}"
-        );
-        assert!(
-            traced.calls.values().sum::<usize>() >= 3,
-            "{mode}: {traced:?}"
-        );
-    }
+    let Some(traced) = record_under_strace("buffered") else {
+        return;
+    };
+    assert!(
+        traced.opened >= 3 && traced.opened_direct == 0,
+        "{traced:?}"
+    );
+    assert!(traced.calls.values().sum::<usize>() >= 3, "{traced:?}");
 }

@@ -140,20 +140,17 @@ fn a_power_cut_after_an_update_to_a_longer_channel_loses_no_recording() {
 }
 
 #[test]
-fn full_segments_are_synced_before_the_next_if_so_set_and_else_when_the_recording_ends() {
-    for (seed, unsynced) in (0..8).zip([1, 16].into_iter().cycle()) {
+fn full_segments_are_synced_when_the_recording_ends() {
+    for seed in 0..8 {
         let mut segment = 0;
         let mut world = World::on_disk(seed, 0, |storage| {
-            storage.unsynced_segments = unsynced;
             segment = storage.segment_file_length.0 as i64;
         });
         let mut recorded = world.begin_recording();
         world.send(&mut recorded, [1_300; 300]);
         world.until_recorded(recorded.id, recorded.end());
-        if unsynced > 1 {
-            world.end_recording(&mut recorded);
-            world.run_for(WRITEBACK_NS / 10);
-        }
+        world.end_recording(&mut recorded);
+        world.run_for(WRITEBACK_NS / 10);
         world.lose_power();
         let full = recorded.end() / segment * segment;
         assert!(full > 0 && world.check(&recorded) >= full, "seed {seed}");

@@ -108,16 +108,14 @@ fn a_member_that_authenticates_is_refused_if_its_archive_is_open_to_a_network() 
     }
 }
 
-/// Connects a client to a driver that has not been started yet, and starts the driver with or without
-/// wakers. Returns whether the client can then rely on a wake-up.
-fn an_early_client_is_woken(test: &str, has_wakers: bool) -> bool {
-    let fresh = FreshDir::in_shm(test);
+#[test]
+fn a_client_that_connects_before_the_driver_runs_finds_its_waker() {
+    let fresh = FreshDir::in_shm("parts-early");
     let mut settings = NodeSettings::default();
     settings.driver.dir = Some(fresh.join("driver"));
     let mut builder = NodeBuilder::without_signals();
     builder.add_driver(&settings).unwrap();
     let client = Client::invoked(Context::new(fresh.join("driver")), Handlers::default()).unwrap();
-    settings.process.wakers = has_wakers;
     let node = builder.run(&settings.process).unwrap();
 
     let (descriptor, driver) = (WakeDescriptor::new().unwrap(), remote_waker(client.aeron()));
@@ -125,17 +123,7 @@ fn an_early_client_is_woken(test: &str, has_wakers: bool) -> bool {
     descriptor.arm(driver);
     let is_armed = descriptor.arm(driver);
     node.stop().unwrap();
-    is_armed
-}
-
-#[test]
-fn a_client_that_connects_before_the_driver_runs_finds_its_waker() {
-    assert!(an_early_client_is_woken("parts-early", true));
-}
-
-#[test]
-fn an_early_client_does_not_rely_on_a_driver_that_is_started_without_wakers() {
-    assert!(!an_early_client_is_woken("parts-no-wakers", false));
+    assert!(is_armed);
 }
 
 #[test]

@@ -107,8 +107,8 @@ impl Invoked {
     /// Runs one more duty cycle, and then blocks until I/O arrives or a duty cycle is due, for at
     /// most `max_ns`. Use it in loops that can afford to block.
     ///
-    /// The wait also ends when another thread of this process has work for the invoked agents
-    /// (`process.wakers`). Shared-memory messages from other processes do not end it.
+    /// The wait also ends when another thread of this process has work for the invoked agents.
+    /// Shared-memory messages from other processes do not end it.
     ///
     /// # Errors
     /// As [`Self::cycle`].
@@ -133,7 +133,7 @@ impl Invoked {
     /// [descriptor](Self::descriptor) before it calls [`Self::cycle`] again. Call it before each wait.
     ///
     /// The timeout is zero if there is work, and never more than 100 ms. It is a polling interval of 1 ms
-    /// while something may happen without a wake-up, as with Aeron's clients or `process.wakers = false`.
+    /// while something may happen without a wake-up, as with Aeron's clients.
     ///
     /// Whatever the node's other threads do after this call makes the descriptor readable. So if the loop
     /// waits for a response or for a change of [status](Self::status), check for it once more afterwards.

@@ -6,17 +6,14 @@ use taranis_runtime::{idle::IdleStrategy, io::BlockingOpCounter, layout::ThreadS
 use super::settings::process::AgentGroup;
 
 const ROLE: &str = "spare-resolver";
-/// The idle strategy of a spare thread. Without wakers, it sets how often that checks for lookups.
+/// The number of slow lookups that can be in progress without delaying others.
+const COUNT: usize = 4;
 const IDLE: IdleStrategy = IdleStrategy::Sleeping {
     park_ns: 50_000_000,
 };
 
-/// Adds `count` spare resolver threads, if the layout has a separate thread for name resolution.
-pub(super) fn add_spares(
-    groups: &mut Vec<AgentGroup>,
-    blocking_ops: &BlockingOpCounter,
-    count: u8,
-) {
+/// Adds spare resolver threads, if the layout has a separate thread for name resolution.
+pub(super) fn add_spares(groups: &mut Vec<AgentGroup>, blocking_ops: &BlockingOpCounter) {
     let Some(first) = groups.iter().find(|it| it.thread.name == "name-resolver") else {
         return;
     };
@@ -26,7 +23,7 @@ pub(super) fn add_spares(
         core: first.thread.core,
         idle: IDLE,
     };
-    let workers = (0..count).filter_map(|_| blocking_ops.spare_resolver());
+    let workers = (0..COUNT).filter_map(|_| blocking_ops.spare_resolver());
     groups.extend(workers.map(|worker| AgentGroup {
         thread: thread.clone(),
         agents: vec![(ROLE, Box::new(worker))],

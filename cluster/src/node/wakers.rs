@@ -10,31 +10,27 @@ use super::settings::process::Process;
 /// only when it connects.
 pub(super) struct EarlyWakers {
     wakers: Wakers,
-    /// The values of `process.wakers` and `process.named_waker` that they were created with.
-    choice: (bool, bool),
+    /// The value of `process.named_waker` that they were created with.
+    is_named: bool,
 }
 
 impl EarlyWakers {
     pub(super) fn new(process: &Process, driver_directory: &Path) -> Self {
         Self {
             wakers: create(process, Some(driver_directory)),
-            choice: (process.wakers, process.named_waker),
+            is_named: process.named_waker,
         }
     }
 
     /// Returns the wakers, unless the node is started with other settings for them.
     pub(super) fn into_wakers(self, process: &Process) -> Option<Wakers> {
-        (self.choice == (process.wakers, process.named_waker)).then_some(self.wakers)
+        (self.is_named == process.named_waker).then_some(self.wakers)
     }
 }
 
 /// Creates the wakers of a node, and their files if it has a driver.
 pub(super) fn create(process: &Process, driver_directory: Option<&Path>) -> Wakers {
-    let wakers = if process.wakers {
-        Wakers::new()
-    } else {
-        Wakers::none()
-    };
+    let wakers = Wakers::new();
     if let Some(directory) = driver_directory
         && let Err(error) = wakers.open_gate(directory, process.named_waker)
     {

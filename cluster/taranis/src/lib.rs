@@ -161,7 +161,7 @@ pub mod archive {
     pub mod settings {
         pub use taranis_archive::{
             conductor::{ArchiveSettings, ArchiveThreadingMode},
-            context::{Context, TornTail, WriteMode},
+            context::{Context, WriteMode},
         };
     }
 }

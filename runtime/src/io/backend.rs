@@ -125,7 +125,7 @@ pub trait Backend {
 
 /// How a running thread finds out which of its sockets have datagrams.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Asking {
+pub(crate) enum Asking {
     /// Check the readiness of all sockets with one call, and receive only from the ready ones.
     #[default]
     First,

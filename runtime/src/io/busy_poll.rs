@@ -27,15 +27,15 @@ impl BusyPoll {
         Self((micros > 0).then(|| (micros, Arc::new(Once::new()))))
     }
 
-    /// Returns how a backend must find datagrams, given the user's choice.
+    /// Returns how a backend must find datagrams.
     ///
     /// A thread that spins never waits in its ring, and neither an armed multishot receive nor
     /// `epoll_wait` follows `SO_BUSY_POLL`. It therefore polls the card only if it receives from empty
     /// sockets. A thread that parks in a ring still arms its receives.
-    pub(super) const fn asking(&self, chosen: Asking) -> Asking {
+    pub(super) const fn asking(&self) -> Asking {
         match self.0 {
             Some(_) => Asking::Never,
-            None => chosen,
+            None => Asking::First,
         }
     }
 

@@ -7,7 +7,6 @@ use std::{
 };
 
 use super::{
-    backend::Asking,
     blocking::BlockingOpCounter,
     busy_poll::BusyPoll,
     plain::PlainBackend,
@@ -45,7 +44,6 @@ pub struct Backends {
     /// The kernel's first refusal to create a ring. Clones share it, so that only one warning is
     /// logged.
     refusal: Arc<OnceLock<RingRefused>>,
-    asking: Asking,
     busy_poll: BusyPoll,
 }
 
@@ -58,7 +56,6 @@ impl Backends {
         let backends = Self {
             choice,
             refusal: Arc::default(),
-            asking: Asking::First,
             busy_poll: BusyPoll::default(),
         };
         backends.next_ring()?;
@@ -86,15 +83,9 @@ impl Backends {
         }
     }
 
-    /// Sets how the backends find out which sockets have datagrams.
-    #[must_use]
-    pub fn asking(self, asking: Asking) -> Self {
-        Self { asking, ..self }
-    }
-
     /// Sets how long the kernel polls the network card's queues before a receive finds a socket
-    /// empty or a thread sleeps (`SO_BUSY_POLL`). With zero, the system's settings apply. Any other
-    /// duration implies [`Asking::Never`], so that a thread that spins polls the card too.
+    /// empty or a thread sleeps (`SO_BUSY_POLL`). With zero, the system's settings apply. With any other
+    /// duration, a thread that spins tries every socket in every duty cycle, so that it polls the card too.
     #[must_use]
     pub fn busy_polling(self, duration: Duration) -> Self {
         Self {
@@ -130,7 +121,7 @@ impl Backends {
         names: RegionMapper,
         blocking_ops: Option<BlockingOpCounter>,
     ) -> Result<BackendMaker, RingRefused> {
-        let (asking, busy_poll) = (self.busy_poll.asking(self.asking), self.busy_poll.clone());
+        let (asking, busy_poll) = (self.busy_poll.asking(), self.busy_poll.clone());
         let Some(ring) = self.next_ring()? else {
             return Ok(Box::new(move || {
                 Box::new(

@@ -36,7 +36,7 @@ mod ticket;
 pub mod uring;
 pub(crate) mod watches;
 
-pub use backend::{Asking, Backend, IoWork};
+pub use backend::{Backend, IoWork};
 pub use blocking::{BlockingOp, BlockingOpCounter, BlockingOps, BlockingWorker, Entry, Opening};
 pub use choose::{BackendChoice, Backends};
 pub use completions::{Completion, CompletionQueue, Datagram, Outcome, Run};

@@ -113,14 +113,6 @@ settings! {
         /// Whether the kernel segments and coalesces datagrams (GSO and GRO). If false, each
         /// datagram is sent and received individually, as in Aeron.
         pub socket_offload: bool = "true", env "TARANIS_SOCKET_OFFLOAD", allowed "true or false";
-        /// Whether writers zero terms just ahead of their writes. This applies to the receiver and
-        /// to exclusive publications of Taranis clients. If false, the conductor zeroes all terms
-        /// behind their readers, as in Aeron.
-        pub clean_ahead: bool = "true", env "TARANIS_CLEAN_AHEAD", allowed "true or false";
-        /// The number of status messages that a receiver sends per window of consumed data. Aeron
-        /// sends 4.
-        pub status_messages_per_window: i32 = "8", env "TARANIS_STATUS_MESSAGES_PER_WINDOW",
-            allowed "4 to 64" if |count: &i32| (4..=64).contains(count);
         /// The multicast time to live, in hops, for channels without `ttl`. 0 keeps the OS default.
         pub socket_multicast_ttl: u8 = "0", env "AERON_SOCKET_MULTICAST_TTL", allowed "0 to 255";
         /// The maximum time between two status messages of an image.

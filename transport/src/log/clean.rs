@@ -80,10 +80,6 @@ impl Cleaner {
         self.offer == Offer::Taken
     }
 
-    pub(crate) fn term_length(&self) -> i32 {
-        self.terms.shape().term_length()
-    }
-
     /// Returns the position up to which the log has been cleaned. Cleaned space may have been
     /// reused since.
     pub fn position(&self) -> i64 {
@@ -94,9 +90,8 @@ impl Cleaner {
     /// bytes zeroed.
     ///
     /// Every consumer must have passed `position`. For IPC it is the lowest consumer position. For
-    /// a network publication, which may still retransmit, it is one term less. An image gets a
-    /// cleaner only if the `clean_ahead` setting is off, because its [`Inserter`](super::Inserter)
-    /// zeroes stale data itself.
+    /// a network publication, which may still retransmit, it is one term less. An image needs no
+    /// cleaner, because its [`Inserter`](super::Inserter) zeroes stale data itself.
     pub fn clean(&mut self, position: i64) -> i32 {
         let shape = self.terms.shape();
         let left = shape.left_in_term(self.position);

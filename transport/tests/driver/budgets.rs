@@ -1,8 +1,10 @@
 //! Budgets for the system calls of streams under load. The tests count calls rather than measure
 //! time, so that they pass on any machine.
 
+use std::time::Duration;
+
 use taranis_runtime::{
-    io::{Asking, BackendChoice, Backends, IoWork},
+    io::{BackendChoice, Backends, IoWork},
     testing::skip::say,
 };
 use taranis_transport::{
@@ -138,33 +140,10 @@ fn without_offload_each_datagram_leaves_and_arrives_by_itself() {
 }
 
 #[test]
-fn fewer_status_messages_are_sent_where_that_is_set() {
-    let [few, many] = [4, 64].map(|status_messages_per_window| {
-        let settings = DriverSettings {
-            status_messages_per_window,
-            ..SteppedDriver::settings(TERM_LENGTH)
-        };
-        let mut turns = SteppedDriver::with("budgets", settings, BackendChoice::Plain);
-        let (mut publication, mut subscription) = turns.stream("aeron:udp?endpoint=127.0.0.1:0");
-        let before = turns.work().datagrams_sent;
-        for _ in 0..1_000 {
-            while publication.offer(&[7; 1_344]).is_err() {
-                turns.turn();
-            }
-            while subscription.poll(1, |_| {}) == 0 {
-                turns.turn();
-            }
-        }
-        turns.work().datagrams_sent - before - 1_000
-    });
-    assert!(2 * few < many, "{few} {many}");
-}
-
-#[test]
-fn empty_sockets_are_not_received_from_unless_that_is_set() {
+fn empty_sockets_are_not_received_from_without_busy_polling() {
     for io in [BackendChoice::Plain, BackendChoice::Auto] {
-        let [asking, trying] = [Asking::First, Asking::Never].map(|asking| {
-            let backends = Backends::choose(io).unwrap().asking(asking);
+        let [asking, trying] = [0, 1].map(Duration::from_micros).map(|busy| {
+            let backends = Backends::choose(io).unwrap().busy_polling(busy);
             let mut turns =
                 SteppedDriver::on("budgets", SteppedDriver::settings(TERM_LENGTH), &backends);
             let mut streams = [(); 2].map(|()| turns.stream("aeron:udp?endpoint=127.0.0.1:0"));
@@ -182,25 +161,19 @@ fn empty_sockets_are_not_received_from_unless_that_is_set() {
     }
 }
 
-/// The conductor zeroes consumed terms only if the `clean_ahead` setting is off. With it on, the
-/// publisher and the receiver zero space just before they write it, so data written two terms ago
+/// The publisher and the receiver zero space just before they write it, so data written two terms ago
 /// must still be there.
 #[test]
-fn the_conductor_zeroes_nothing_of_an_exclusive_publication_or_an_image_unless_that_is_set() {
-    for clean_ahead in [true, false] {
-        let settings = DriverSettings {
-            clean_ahead,
-            ..SteppedDriver::settings(TERM_LENGTH)
-        };
-        let mut turns = SteppedDriver::with("budgets", settings, BackendChoice::Plain);
-        let mut streams = [turns.stream("aeron:udp?endpoint=127.0.0.1:0")];
-        let term = TERM_LENGTH as usize;
-        // Send five and a half terms, so that the first partition holds the data of two terms ago.
-        exchange(&mut turns, &mut streams, (11 * term / 2 / 1_024, |_| 992));
-        while turns.turn() > 0 {}
-        for folder in ["publications", "images"] {
-            let is_zero = turns.log_in(folder)[..term].iter().all(|byte| *byte == 0);
-            assert_eq!(is_zero, !clean_ahead, "{folder}");
-        }
+fn the_conductor_zeroes_nothing_of_an_exclusive_publication_or_an_image() {
+    let settings = SteppedDriver::settings(TERM_LENGTH);
+    let mut turns = SteppedDriver::with("budgets", settings, BackendChoice::Plain);
+    let mut streams = [turns.stream("aeron:udp?endpoint=127.0.0.1:0")];
+    let term = TERM_LENGTH as usize;
+    // Send five and a half terms, so that the first partition holds the data of two terms ago.
+    exchange(&mut turns, &mut streams, (11 * term / 2 / 1_024, |_| 992));
+    while turns.turn() > 0 {}
+    for folder in ["publications", "images"] {
+        let is_zero = turns.log_in(folder)[..term].iter().all(|byte| *byte == 0);
+        assert!(!is_zero, "{folder}");
     }
 }

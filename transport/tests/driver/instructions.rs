@@ -8,7 +8,6 @@ use taranis_runtime::{
         skip::{left_out, say},
     },
 };
-use taranis_transport::driver::DriverSettings;
 
 use super::turns::{SteppedDriver, TERM_LENGTH};
 
@@ -24,23 +23,11 @@ fn budget(optimised: u64) -> u64 {
     }
 }
 
+/// The publisher zeroes the log ahead of itself 2 KiB at a time. The measured messages fill exactly
+/// 2 KiB, so the count per message includes an even share of that work.
 #[test]
 fn a_message_over_ipc_keeps_its_budget_of_instructions() {
-    keeps_budget(false, 65);
-}
-
-/// With `clean_ahead`, the publisher zeroes the log ahead of itself 2 KiB at a time. The measured
-/// messages fill exactly 2 KiB, so the count per message includes an even share of that work.
-#[test]
-fn a_publisher_that_cleans_keeps_its_budget_of_instructions() {
-    keeps_budget(true, 85);
-}
-
-fn keeps_budget(clean_ahead: bool, of_an_offer: u64) {
-    let settings = DriverSettings {
-        clean_ahead,
-        ..SteppedDriver::settings(TERM_LENGTH)
-    };
+    let settings = SteppedDriver::settings(TERM_LENGTH);
     let mut turns = SteppedDriver::with("instructions", settings, BackendChoice::Plain);
     let (mut publication, mut subscription) = turns.stream("aeron:ipc");
     for _ in 0..MESSAGES {
@@ -63,6 +50,6 @@ fn keeps_budget(clean_ahead: bool, of_an_offer: u64) {
     say(&format!(
         "instructions per message: {offered} to offer, {polled} to poll"
     ));
-    assert!(offered <= budget(of_an_offer), "{offered}");
+    assert!(offered <= budget(85), "{offered}");
     assert!(polled <= budget(80), "{polled}");
 }

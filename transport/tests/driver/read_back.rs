@@ -37,23 +37,21 @@ fn read_back(publication: &ExclusivePublication, position: i64) -> Option<Vec<Ve
 }
 
 #[test]
-fn a_term_length_of_messages_can_be_read_back_with_or_without_clean_ahead() {
-    for clean_ahead in [true, false] {
-        let mut world = World::new(Settings::seeded(1), 1, |it| it.clean_ahead = clean_ahead);
-        let channel = "aeron:udp?endpoint=10.0.0.1:20000|term-length=64k";
-        let (mut publication, begins) = published(&mut world, channel);
-        let end = publication.position();
-        for (first, begin) in begins.iter().enumerate() {
-            let expected = (first..begins.len() - 1).map(message).collect();
-            let expected = (end - begin <= TERM).then_some(expected);
-            assert!(read_back(&publication, *begin) == expected, "from {begin}");
-        }
-        for nowhere in [i64::MIN, -32, end - 1, end + 32, i64::MAX] {
-            assert_eq!(read_back(&publication, nowhere), None);
-        }
-        publication.close();
-        assert_eq!(read_back(&publication, begins[begins.len() - 2]), None);
+fn a_term_length_of_messages_can_be_read_back() {
+    let mut world = World::new(Settings::seeded(1), 1, |_| {});
+    let channel = "aeron:udp?endpoint=10.0.0.1:20000|term-length=64k";
+    let (mut publication, begins) = published(&mut world, channel);
+    let end = publication.position();
+    for (first, begin) in begins.iter().enumerate() {
+        let expected = (first..begins.len() - 1).map(message).collect();
+        let expected = (end - begin <= TERM).then_some(expected);
+        assert!(read_back(&publication, *begin) == expected, "from {begin}");
     }
+    for nowhere in [i64::MIN, -32, end - 1, end + 32, i64::MAX] {
+        assert_eq!(read_back(&publication, nowhere), None);
+    }
+    publication.close();
+    assert_eq!(read_back(&publication, begins[begins.len() - 2]), None);
 }
 
 #[test]

@@ -23,7 +23,6 @@ use super::{
 use crate::{
     checksum::Checksum,
     codecs::RecordingState,
-    context::TornTail,
     io_failure::{is_damage, is_full},
     recorder::{Evidence, ahead},
     segment::{SegmentFiles, SegmentName, SegmentPlace},
@@ -39,6 +38,15 @@ pub struct Rules {
     pub checksum: Option<Checksum>,
     /// The stop timestamp for repaired recordings, in epoch milliseconds.
     pub now_ms: i64,
+}
+
+/// The policy for a recording's last frame if it may be torn (07 §9).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TornTail {
+    /// The archive refuses to start, so that an operator can inspect the frame.
+    Refuse,
+    /// The frame is cut off.
+    Cut,
 }
 
 /// The repair that was applied to one recording.

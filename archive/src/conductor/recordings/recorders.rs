@@ -286,11 +286,10 @@ impl Recorders {
         if is_repeatable {
             settings.durability = Durability::Taken;
         }
-        let writer = match start.signal {
+        let mut writer = match start.signal {
             RecordingSignal::Extend => Writer::extending(settings, recording, join_position),
             _ => Writer::new(settings, recording),
         };
-        let mut writer = writer.with_unsynced_segments(context.unsynced_segments);
         if context.prefers_direct(&recording.original_channel) {
             writer.prefer_direct();
         }

@@ -78,8 +78,6 @@ pub struct Writer {
     segment: SegmentOpener,
     full: FullSegments,
     pub(super) write_back: WriteBack,
-    /// The maximum number of unsynced segment files, including the open one.
-    unsynced_max: usize,
     /// The position up to which frames have been taken from the image.
     taken: i64,
     is_paused: bool,
@@ -144,7 +142,6 @@ impl Writer {
             ),
             full: FullSegments::with_capacity(UNSYNCED_SEGMENTS),
             write_back: WriteBack::default(),
-            unsynced_max: UNSYNCED_SEGMENTS,
             taken: position,
             is_paused: false,
             recorded: position,
@@ -163,14 +160,6 @@ impl Writer {
         };
         writer.allocate_copies();
         writer
-    }
-
-    /// Lowers the limit on unsynced segment files from [`UNSYNCED_SEGMENTS`] to `count`. With 1, a
-    /// full segment is synced before anything is written to the next.
-    #[must_use]
-    pub(crate) fn with_unsynced_segments(mut self, count: usize) -> Self {
-        self.unsynced_max = count.clamp(1, UNSYNCED_SEGMENTS);
-        self
     }
 
     /// Uses direct I/O, with one block of frames in flight at a time, if the file system supports
@@ -263,8 +252,8 @@ impl Writer {
         let is_possible = self.failed.is_none()
             && self.loading == PageLoad::Done
             && left_in_segment > 0
-            && self.full.len() < self.unsynced_max
-            && self.segment.unsynced_names() <= self.unsynced_max
+            && self.full.len() < UNSYNCED_SEGMENTS
+            && self.segment.unsynced_names() <= UNSYNCED_SEGMENTS
             && !self.flight.has_open_page();
         let limit = match &self.batch {
             _ if !is_possible => None,
@@ -450,7 +439,7 @@ impl Writer {
         if self.is_paused || newest.is_some_and(|(_, end)| self.write_back.has_written(end)) {
             0
         } else {
-            self.unsynced_max / 2
+            UNSYNCED_SEGMENTS / 2
         }
     }
 

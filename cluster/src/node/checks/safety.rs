@@ -34,9 +34,10 @@ pub(crate) fn of(settings: &NodeSettings, has_archive: bool) -> String {
             "archive.catalog_file_sync_level",
             &catalog_level.to_string(),
         );
-        for key in ["record_checksum", "torn_tail"] {
-            add(&format!("archive.{key}"), &value(archive, key));
-        }
+        add(
+            "archive.record_checksum",
+            &value(archive, "record_checksum"),
+        );
         add("archive.users", is_set(&archive.access.users));
         add("integrity.checksums", &settings.integrity.checksums.show());
         add(

@@ -18,7 +18,7 @@ use taranis_runtime::{
     halt::{Cause, Halt, HaltReason, cause_of, halt_with_wakers, has_cause, with_heartbeats},
     heartbeat::Heartbeats,
     invoker::{BackendMaker, FaultHandler, Invoker},
-    io::{Asking, Backends, BlockingOpCounter},
+    io::{Backends, BlockingOpCounter},
     log_limiter::LogLimiter,
     mem::{RegionMapper, dir_lock::DirectoryLock},
     pin::{self, Core, inherited_cores, keep_off_cores_during, pinned_core},
@@ -158,7 +158,7 @@ impl Running {
         let mut groups = builder.placements.place(builder.agents, place)?;
         threading.check_groups(&groups)?;
         if directory.is_some() {
-            resolvers::add_spares(&mut groups, &builder.blocking_ops, process.spare_resolvers);
+            resolvers::add_spares(&mut groups, &builder.blocking_ops);
         }
         let reserved = reserved_cores(&groups, threading.data_path);
         let early = builder.wakers.and_then(|it| it.into_wakers(process));
@@ -178,13 +178,7 @@ impl Running {
             single_read: builder.single_read,
             ending: None,
             unclean: Arc::default(),
-            backends: Backends::choose(process.io.0)?
-                .asking(if process.poll_readiness {
-                    Asking::First
-                } else {
-                    Asking::Never
-                })
-                .busy_polling(builder.busy_poll),
+            backends: Backends::choose(process.io.0)?.busy_polling(builder.busy_poll),
             reserves_heap: builder.is_low_latency,
             data_path: threading.data_path,
             reserved,

@@ -195,17 +195,10 @@ settings! {
         /// The CPU core of the first service's thread, if it has its own. -1: not pinned.
         pub service_core: i32 = "-1", env "TARANIS_SERVICE_CORE",
             allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
-        /// Whether idle threads with the `backoff` strategy park until another thread wakes them
-        /// with work. If false, they poll for work, at first continuously and then every
-        /// millisecond.
-        pub wakers: bool = "true", env "TARANIS_WAKERS", allowed "true or false";
         /// Whether clients of other users and in other containers can also wake the driver. They
         /// use a named pipe in the driver's directory, on which programs that copy the directory
         /// may hang.
         pub named_waker: bool = "false", env "TARANIS_NAMED_WAKER", allowed "true or false";
-        /// The number of extra threads for the driver's hostname lookups. This many slow lookups
-        /// can be in progress without delaying other lookups.
-        pub spare_resolvers: u8 = "4", env "TARANIS_SPARE_RESOLVERS", allowed "0 to 16" if |count: &u8| *count <= 16;
         /// Whether the command prints the process and driver settings at start-up.
         pub print_configuration: bool = "false", env "AERON_PRINT_CONFIGURATION", allowed "true or false";
         /// The file to which the events of `driver.event_log` are appended. Empty: standard output.
@@ -217,9 +210,6 @@ settings! {
         /// The I/O backend: io_uring, plain system calls, or (`auto`) io_uring if the kernel allows
         /// it.
         pub io: Io = "auto", env "TARANIS_IO", allowed "auto, io_uring or plain";
-        /// Whether a thread polls the kernel for readable sockets and receives only from those. If
-        /// false, it tries every socket in every duty cycle.
-        pub poll_readiness: bool = "true", env "TARANIS_POLL_READINESS", allowed "true or false";
         /// The endpoint on which a process with a driver serves `/metrics`, `/livez` and `/readyz`,
         /// over HTTP and without authentication. Empty: disabled.
         pub metrics_endpoint: Option<String> = "", env "TARANIS_METRICS_ENDPOINT",

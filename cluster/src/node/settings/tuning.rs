@@ -9,8 +9,8 @@ settings! {
         /// windows of 2 MiB, and mapped recording where the sync level allows it.
         pub low_latency: bool = "false", env "TARANIS_LOW_LATENCY", allowed "true or false";
         /// How long the kernel polls the network card's queue before a thread sleeps in `io_uring`.
-        /// A thread that spins polls it once for each socket in every duty cycle (`SO_BUSY_POLL`), as
-        /// if `process.poll_readiness` were false. With 0, the system's settings apply.
+        /// A thread that spins polls it once for each socket in every duty cycle (`SO_BUSY_POLL`).
+        /// With 0, the system's settings apply.
         pub socket_busy_poll: Nanos = "0", env "TARANIS_SOCKET_BUSY_POLL",
             allowed "a duration from 0 to 10ms" if |v: &Nanos| (0..=10_000_000).contains(&v.0);
         /// Whether the driver and its clients fault in the pages of log buffers ahead of each

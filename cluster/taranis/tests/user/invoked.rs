@@ -235,16 +235,15 @@ fn udp_positions(aeron: &Aeron) -> Vec<(i32, i64)> {
 
 #[test]
 fn a_loop_reads_the_status_and_is_a_client_on_each_backend_and_with_any_share_of_the_agents() {
-    for (io, wakers, roles) in [
-        ("auto", "true", &[][..]),
-        ("plain", "true", &["consensus*"]),
-        ("auto", "true", &["service*"]),
-        ("plain", "false", &[]),
+    for (io, roles) in [
+        ("auto", &[][..]),
+        ("plain", &["consensus*"]),
+        ("auto", &["service*"]),
+        ("plain", &[]),
     ] {
         let places = [Fixture::new("invoked-status")];
         let mut settings = settings(&places, 0);
         settings.set("process.io", io).unwrap();
-        settings.set("process.wakers", wakers).unwrap();
         let builder = member(NodeBuilder::without_signals(), &settings);
         let mut it = Loop::new(builder, &settings, roles);
         let first = it.statuses()[0];
@@ -260,10 +259,7 @@ fn a_loop_reads_the_status_and_is_a_client_on_each_backend_and_with_any_share_of
         assert_eq!(status.leadership_term_id, 0);
         assert!(status.commit_position > 100 * 64, "{status:?}");
         let polling = Duration::from_millis(1);
-        match wakers {
-            "true" => it.until("the loop sleeps", |it| it.longest > polling),
-            _ => assert_eq!(it.longest.max(polling), polling),
-        }
+        it.until("the loop sleeps", |it| it.longest > polling);
 
         for (command, serves) in [(AdminCommand::Suspend, false), (AdminCommand::Resume, true)] {
             it.command(&places[0], false, move |member| {

@@ -6,29 +6,26 @@
 //!
 //! Space does not have to be cleaned before it is advertised, because the
 //! [`Inserter`](crate::log::Inserter) deals with the stale data from the previous rotation as
-//! packets arrive. If the `clean_ahead` setting is off, this module also zeroes old terms, as Aeron
-//! does.
+//! packets arrive.
 
 use super::congestion::{Congestion, CongestionInputs};
 use crate::{
     driver::image_state::WindowUpdate,
-    log::{Cleaner, GapScanner, Rebuilt},
+    log::{GapScanner, Rebuilt},
 };
 
 /// The length of the first part of a gap, which every scan examines.
 const MEASURED_ALWAYS: i64 = 32 << 10;
+/// The number of window updates per window of consumed data, where Aeron has 4. A batch of datagrams can
+/// fill a whole window at once, and earlier updates shorten the sender's stall.
+const UPDATES_PER_WINDOW: i32 = 8;
 
 /// The conductor's gap scanner and receiver window for one image.
 #[derive(Debug)]
 pub(crate) struct Rebuild {
     scanner: GapScanner,
     advertised: WindowUpdate,
-    /// The number of window updates per window of consumed data. A batch of datagrams can fill a
-    /// whole window at once, and earlier updates shorten the sender's stall.
-    updates_per_window: i32,
     congestion: Congestion,
-    /// The cleaner, if old terms are to be zeroed as in Aeron.
-    cleaner: Option<Cleaner>,
     /// Whether the next window update must be published, however small the change.
     is_urgent: bool,
     /// The position at which the last long gap ended when it was measured.
@@ -36,13 +33,7 @@ pub(crate) struct Rebuild {
 }
 
 impl Rebuild {
-    pub(crate) fn new(
-        scanner: GapScanner,
-        join_position: i64,
-        congestion: Congestion,
-        updates_per_window: i32,
-        cleaner: Option<Cleaner>,
-    ) -> Self {
+    pub(crate) fn new(scanner: GapScanner, join_position: i64, congestion: Congestion) -> Self {
         let advertised = WindowUpdate {
             position: join_position,
             window: congestion.window(),
@@ -50,9 +41,7 @@ impl Rebuild {
         Self {
             scanner,
             advertised,
-            updates_per_window: updates_per_window.max(1),
             congestion,
-            cleaner,
             is_urgent: true,
             long_gap_end: 0,
         }
@@ -98,15 +87,11 @@ impl Rebuild {
         // Window growth also counts as progress, because the rest of the old window may be too
         // short for the next datagram.
         let before = self.advertised.position + i64::from(self.advertised.window);
-        let step = i64::from(self.advertised.window / self.updates_per_window);
+        let step = i64::from(self.advertised.window / UPDATES_PER_WINDOW);
         if !self.is_urgent && slowest + i64::from(window) <= before + step {
             return None;
         }
         self.is_urgent = false;
-        if let Some(cleaner) = &mut self.cleaner {
-            let spent = slowest - i64::from(cleaner.term_length());
-            while cleaner.clean(spent) > 0 {}
-        }
         self.advertised = WindowUpdate {
             position: self.advertised.position.max(slowest),
             window,
@@ -153,7 +138,7 @@ mod tests {
         let mut log = LogBuffer::create(region, constants, 0).unwrap();
         let mut inserter = log.take_inserter().unwrap();
         let congestion = Congestion::Static { window: TERM };
-        let mut rebuild = Rebuild::new(log.gap_scanner(), 0, congestion, 4, None);
+        let mut rebuild = Rebuild::new(log.gap_scanner(), 0, congestion);
         let mut gap_after_arrival = |position| {
             inserter.insert_frames(position, &datagram(position, &[32]), 64);
             let gap = rebuild.scan_for_nak(0, 64_064).gap.unwrap();

@@ -80,7 +80,7 @@ impl NewImage<'_> {
                 Refusal::invalid("SETUP position is before the start or past the end of the stream")
             })?;
         let constants = self.constants(&context.settings, correlation_id, is_group);
-        let mut log = LogBuffer::create(region.clone(), constants, join)?;
+        let log = LogBuffer::create(region.clone(), constants, join)?;
         if let Some(origin) = &request.origin {
             origin.write(region);
         }
@@ -92,11 +92,7 @@ impl NewImage<'_> {
             .min(request.setup.term_length / 2);
         let congestion = self.congestion(&context.settings, window, now_ns)?;
         let is_adaptive = matches!(congestion, Congestion::Cubic(_));
-        let cleaner = (!context.settings.clean_ahead)
-            .then(|| log.take_cleaner(join))
-            .transpose()?;
-        let updates = context.settings.status_messages_per_window;
-        let rebuild = Rebuild::new(log.gap_scanner(), join, congestion, updates, cleaner);
+        let rebuild = Rebuild::new(log.gap_scanner(), join, congestion);
         let nak_delay = self.nak_delay(&context.settings, is_group)?;
         let loss = LossDetector::new(nak_delay);
 

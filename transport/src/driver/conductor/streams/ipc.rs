@@ -313,7 +313,7 @@ impl IpcPublications {
         let path = context.logs.publication_path(id);
         let mut batch = context.counters.batch();
         let log = PublicationLog::new(path, log, start, new, &mut batch, context.now.mono_ns)?
-            .cleaned_ahead(context.settings.clean_ahead);
+            .cleaned_ahead();
         batch.keep();
         let publication = IpcPublication {
             log,

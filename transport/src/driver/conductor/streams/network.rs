@@ -336,7 +336,7 @@ impl NetworkPublications {
         let receivers =
             new.flow_control_counter(&mut batch, &endpoint_uri, settings.flow_control.tracked)?;
         let log = PublicationLog::new(path, log, start, new, &mut batch, context.now.mono_ns)?
-            .cleaned_ahead(context.settings.clean_ahead);
+            .cleaned_ahead();
         let (counters, counter_ids) = new.sender_counters(&mut batch, start, receivers)?;
         batch.keep();
         let seed = SenderSeed {

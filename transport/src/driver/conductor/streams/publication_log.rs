@@ -77,11 +77,10 @@ impl PublicationLog {
         })
     }
 
-    /// If `is_wanted` is set and the publication is exclusive, lets its publisher zero the terms
-    /// just ahead of its writes. The conductor keeps cleaning them if the publisher does not
-    /// support that.
-    pub(crate) fn cleaned_ahead(mut self, is_wanted: bool) -> Self {
-        if is_wanted && self.is_exclusive {
+    /// Lets the publisher of an exclusive publication zero the terms just ahead of its writes. The
+    /// conductor keeps cleaning them if the publisher does not support that.
+    pub(crate) fn cleaned_ahead(mut self) -> Self {
+        if self.is_exclusive {
             self.cleaner.offer_to_publisher();
         }
         self
