@@ -134,8 +134,6 @@ impl Load {
         let mut plan = self.session.plan(false)?;
         let timeout = plan.context.request_timeout;
         plan.context.new_leader_timeout = Some(timeout);
-        // A request that is carried over to another term would break the pairing by order.
-        plan.context.carry_over &= self.requests.is_none();
         let workload = match &self.requests {
             Some(path) => Workload::file(Requests::read(path, self.hex)?),
             None => Workload::echo(self.size),

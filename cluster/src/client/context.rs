@@ -44,11 +44,6 @@ settings! {
         /// How long to wait for a new leader before the session closes. If empty, it is twice the
         /// cluster's leader heartbeat timeout, but at least 10 s.
         pub new_leader_timeout: Option<Nanos> = "", env none, allowed "a duration";
-        /// Whether to resend automatically, once and in order, the messages that the old leader did
-        /// not accept during a leadership transfer. If this is set, the application should resend
-        /// after a leader change only if
-        /// [`ClusterSession::may_have_lost`](super::ClusterSession::may_have_lost) returns true.
-        pub carry_over: bool = "false", env "TARANIS_CLUSTER_CARRY_OVER", allowed "true or false";
         /// Whether the client may move to another cluster than the one that it first reached, such as a
         /// restored one. Otherwise it fails with [`ClusterError::OtherCluster`].
         pub accepts_other_cluster: bool = "false", env "TARANIS_CLUSTER_ACCEPTS_OTHER_CLUSTER", allowed "true or false";

@@ -16,8 +16,7 @@
 //!
 //! A successful offer does not mean that the message is committed. A message that has no response
 //! when the leader changes may be lost. An application that calls `offer` must resend the message itself,
-//! except after a leadership transfer with [`ClusterContext::carry_over`] set, or if the client
-//! [has a window](ClusterClient::with_window).
+//! unless the client [has a window](ClusterClient::with_window).
 //!
 //! A [query](BlockingClient::query) reads a service's state without writing to the log. A
 //! [`Consumer`] reads its output stream.

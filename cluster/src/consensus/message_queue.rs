@@ -72,12 +72,6 @@ impl MessageQueue {
         &self.bytes.make_contiguous()[offset..offset + length]
     }
 
-    /// Moves all messages of `later` to the end of this queue.
-    pub(crate) fn append(&mut self, later: &mut Self) {
-        self.bytes.append(&mut later.bytes);
-        self.messages.append(&mut later.messages);
-    }
-
     /// Removes the newest message.
     #[inline]
     pub(crate) fn remove_last(&mut self) {

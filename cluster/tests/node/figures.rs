@@ -125,7 +125,6 @@ fn measure(test: &str, state_mib: usize, with: impl FnOnce(&Nodes, &mut ClusterS
     let driver = ClientDriver::start(test);
     let context = ClusterContext {
         new_leader_timeout: None,
-        carry_over: true,
         ..context(&nodes.ingress_endpoints)
     };
     let mut cluster = connect(driver.client(), context);

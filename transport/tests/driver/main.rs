@@ -42,7 +42,6 @@ mod padding;
 mod ports;
 mod prefaults;
 mod publications;
-mod read_back;
 mod refusals;
 mod relay;
 mod responses;

@@ -111,7 +111,6 @@ impl Machine {
     pub(super) fn set_window(&mut self, capacity: usize, caller: Option<CallerId>) {
         let numbering = Some(Box::new(Numbering::with_window(caller)));
         let unconfirmed = Unconfirmed::with_window(capacity);
-        self.context.carry_over = false;
         if let Some(old) = self.session.as_deref_mut()
             && old.window().is_some()
         {
@@ -372,9 +371,8 @@ impl Machine {
                 .on_replaced(&old, &session, why, resends_request);
             (session.numbering, session.unconfirmed) = (old.numbering, old.unconfirmed);
             session.replies = old.replies;
-            let has_dropped = session.unconfirmed.drop_carried();
             match &mut session.numbering {
-                Some(numbering) => numbering.unbind(None, has_dropped),
+                Some(numbering) => numbering.unbind(None),
                 None => self.reports.settle(true),
             }
         }

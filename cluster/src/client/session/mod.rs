@@ -50,7 +50,7 @@ pub use link::State;
 use numbering::Numbering;
 use packing::Packing;
 use resumption::Resumption;
-use transfer::{NOT_CARRIED, Transfer};
+use transfer::Transfer;
 use unconfirmed::Unconfirmed;
 use window::Window;
 
@@ -179,9 +179,8 @@ impl ClusterSession {
 
     /// Returns whether messages offered before the last [`Egress::NewLeader`] may have been lost.
     ///
-    /// This is true after every leader change, except for a leadership transfer in which
-    /// [`ClusterContext::carry_over`] preserved all messages. One poll reports at most one leader
-    /// change. Inside a handler, use [`Self::poll_events`] and [`ClientEvent::may_have_lost`].
+    /// This is true after every leader change. One poll reports at most one leader change.
+    /// Inside a handler, use [`Self::poll_events`] and [`ClientEvent::may_have_lost`].
     ///
     /// While the cluster [counts the client's messages](super::ClusterClient::begin), it is true only if a
     /// message was lost, or if the cluster has forgotten the client.
@@ -220,18 +219,16 @@ impl ClusterSession {
         if self.unconfirmed.is_full() && self.ingress.is_some() {
             return Err(Refused::BackPressured);
         }
-        let position = self.send_message(message, 0, now)?;
+        let position = self.send_message(message, false, now)?;
         self.unconfirmed.on_offer(message);
         self.offered += 1;
         Ok(position)
     }
 
-    /// Sends the queue's request. A leadership transfer does not carry it over, because the client
-    /// decides when it is sent again.
+    /// Sends the queue's request.
     pub(super) fn send_request(&mut self, now: Now) -> Result<i64, Refused> {
         self.resend_offers(now)?;
-        let is_marked = self.context.carry_over || self.numbering.is_some();
-        self.send_queued(if is_marked { NOT_CARRIED } else { 0 }, now)
+        self.send_queued(true, now)
     }
 
     /// Sends the offers that wait to be packed, or that an earlier leader or session has lost.
@@ -250,15 +247,15 @@ impl ClusterSession {
     #[inline(never)]
     fn send_unsent(&mut self, now: Now) -> Result<(), Refused> {
         if !numbering::pack_unsent(self, now)? {
-            self.send_queued(0, now)?;
+            self.send_queued(false, now)?;
             self.unconfirmed.on_resent();
         }
         Ok(())
     }
 
-    fn send_queued(&mut self, timestamp: i64, now: Now) -> Result<i64, Refused> {
+    fn send_queued(&mut self, is_request: bool, now: Now) -> Result<i64, Refused> {
         let mut queue = std::mem::take(&mut self.unconfirmed);
-        let sent = self.send_message(queue.next(), timestamp, now);
+        let sent = self.send_message(queue.next(), is_request, now);
         self.unconfirmed = queue;
         sent
     }
@@ -269,14 +266,12 @@ impl ClusterSession {
     }
 
     #[inline]
-    fn send_message(&mut self, message: &[u8], timestamp: i64, now: Now) -> Result<i64, Refused> {
+    fn send_message(&mut self, message: &[u8], is_request: bool, now: Now) -> Result<i64, Refused> {
         if self.is_held {
             return Err(Refused::BackPressured);
         }
-        let is_request = timestamp == NOT_CARRIED;
         let numbering = self.numbering.as_ref().filter(|_| self.ingress.is_some());
-        let timestamp =
-            numbering.map_or(Ok(timestamp), |it| it.stamp(message.len(), is_request))?;
+        let timestamp = numbering.map_or(Ok(0), |it| it.stamp(message.len(), is_request))?;
         let header = SessionMessageHeader {
             leadership_term_id: self.opened.leadership_term_id,
             cluster_session_id: self.opened.cluster_session_id,
@@ -384,7 +379,7 @@ impl ClusterSession {
             let _ = self.resend_offers(now);
         }
         let had_filled = self.unconfirmed.is_full().then(|| self.unconfirmed.sent());
-        let deferral = match self.context.carry_over || self.window().is_some() {
+        let deferral = match self.window().is_some() {
             true => Deferral::On,
             false => Deferral::Off,
         };
@@ -416,7 +411,7 @@ impl ClusterSession {
         }
         self.advance(now)?;
         numbering::advance(self, now, &mut handler);
-        self.follow_transfer(polled, now);
+        self.follow_transfer(now);
         self.packing.on_polled(had_filled, &self.unconfirmed, now);
         QueryState::flush(self, now);
         if let (Some(spares), Some(ingress)) = (&mut self.spares, &mut self.ingress) {
@@ -496,7 +491,7 @@ impl ClusterSession {
     /// announcement was back pressured.
     fn on_invitation(&mut self, invitation: Invitation, now: Now) {
         let until_ns = self.heartbeat_from(now);
-        if self.ingress.is_some() || self.transfer.has_former() {
+        if self.ingress.is_some() {
             self.transfer.awaited_until_ns = Some(until_ns);
         }
         self.transfer.on_invitation(invitation, until_ns);
@@ -506,20 +501,18 @@ impl ClusterSession {
     /// transfer. The final one gives the ingress position up to which the leader accepted messages.
     /// It would drop any later message, so no more are sent to it.
     fn on_handing_over(&mut self, word: &HandingOver, now: Now) {
-        let Some(position) = word.ingress_position else {
+        if word.ingress_position.is_some() {
+            self.transfer.awaited_until_ns = None;
+            self.lose_leader(now);
+        } else {
             self.transfer.awaited_until_ns = Some(self.heartbeat_from(now));
-            return;
-        };
-        self.transfer.awaited_until_ns = None;
-        self.lose_leader(now);
-        self.transfer
-            .recover_unaccepted(word.ingress_session_id, position, &mut self.unconfirmed);
+        }
     }
 
-    /// Advances a leadership transfer: adds the publication to the expected leader, releases
-    /// expired state, and resends carried-over messages.
+    /// Advances a leadership transfer: adds the publication to the expected leader, and sends a
+    /// window's offers again.
     #[inline]
-    fn follow_transfer(&mut self, polled: usize, now: Now) {
+    fn follow_transfer(&mut self, now: Now) {
         let transfer = &mut self.transfer;
         if let Some(invited) = &mut transfer.invited {
             // Adding the publication early is optional, so an error only drops the invitation. If
@@ -530,9 +523,6 @@ impl ClusterSession {
             if made.is_err() || now.mono_ns > invited.until_ns {
                 transfer.invited = None;
             }
-        }
-        if polled == 0 && transfer.awaited_until_ns < Some(now.mono_ns) {
-            transfer.release_previous_ingress();
         }
         // Refused messages stay queued for the next poll.
         let _ = self.resend_offers(now);
@@ -615,15 +605,8 @@ impl ClusterSession {
         !matches!(self.link, Link::AwaitNewLeader { .. }) && self.leader_image().is_none()
     }
 
-    fn leave_ingress(&mut self) {
-        if let Some(ingress) = self.ingress.take() {
-            self.transfer
-                .on_left(self.context.carry_over.then_some(ingress));
-        }
-    }
-
     fn lose_leader(&mut self, now: Now) {
-        self.leave_ingress();
+        self.ingress = None;
         let deadline_ns = self.new_leader_deadline_ns(now);
         self.link = Link::AwaitNewLeader { deadline_ns };
     }
@@ -642,14 +625,10 @@ impl ClusterSession {
         self.opened.leader_member_id = new_leader.leader_member_id;
         self.opened.image_id = new_leader.image_id;
         self.resumption.on_new_leader(new_leader.leadership_term_id);
-        self.leave_ingress();
-        self.may_have_lost = !self.transfer.conclude() || !self.context.carry_over;
-        let has_dropped = self.may_have_lost && self.unconfirmed.drop_carried();
+        self.ingress = None;
+        (self.may_have_lost, self.transfer.awaited_until_ns) = (true, None);
         if let Some(numbering) = &mut self.numbering {
-            if !self.may_have_lost {
-                numbering.on_offers_carried();
-            }
-            numbering.unbind(Some(&self.opened), has_dropped);
+            numbering.unbind(Some(&self.opened));
         }
         if !self.endpoints.is_empty() {
             let endpoints = Endpoints::parse(&new_leader.ingress_endpoints)?;

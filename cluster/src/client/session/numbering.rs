@@ -7,10 +7,7 @@
 use taranis_runtime::{clock::Now, sbe::Malformed};
 use taranis_transport::client::Refused;
 
-use super::{
-    ClusterSession, SessionInfo, link::Link, transfer::NOT_CARRIED, unconfirmed::Unconfirmed,
-    window::Window,
-};
+use super::{ClusterSession, SessionInfo, link::Link, unconfirmed::Unconfirmed, window::Window};
 use crate::{
     client::{egress::Egress, error::ClusterError, poll_outcome::Origin, typed::replies::Replies},
     consensus::{
@@ -148,13 +145,12 @@ impl Numbering {
     }
 
     /// Returns the value for the timestamp in the next message's header: its number, which is
-    /// negated for a request, because the session must not carry a request over.
+    /// negated for a request.
     #[inline]
     pub(super) fn stamp(&self, length: usize, is_request: bool) -> Result<i64, Refused> {
         let (number, max) = (self.caller.next_number(), self.max_length);
         let Some(number) = number else {
-            let unnumbered = if is_request { NOT_CARRIED } else { 0 };
-            return (self.is_waived().then_some(unnumbered)).ok_or(Refused::BackPressured);
+            return self.is_waived().then_some(0).ok_or(Refused::BackPressured);
         };
         if length > max {
             return Err(Refused::MessageTooLong { length, max });
@@ -225,21 +221,12 @@ impl Numbering {
         self.window.as_mut().is_some_and(Window::has_lost)
     }
 
-    /// Notes that every offer so far is either committed or queued for the next leader.
-    pub(super) const fn on_offers_carried(&mut self) {
-        self.has_unnumbered_offers = false;
-        if self.caller.is_bound() {
-            self.caller.on_offers_carried();
-        }
-    }
-
-    /// Notes a new leader, or with `None` the end of the session. `has_dropped` says whether queued
-    /// offers were given up.
-    pub(crate) fn unbind(&mut self, session: Option<&SessionInfo>, has_dropped: bool) {
+    /// Notes a new leader, or with `None` the end of the session.
+    pub(crate) fn unbind(&mut self, session: Option<&SessionInfo>) {
         self.new_leader = session.map(|it| (it.leadership_term_id, it.leader_member_id));
         // A change that follows another before it was reported is reported with it.
         self.has_lost &= !std::mem::take(&mut self.is_reported);
-        self.has_lost |= has_dropped | std::mem::take(&mut self.has_unnumbered_offers);
+        self.has_lost |= std::mem::take(&mut self.has_unnumbered_offers);
         if self.is_waived() {
             self.need = Need::Optional;
         }

@@ -4,7 +4,6 @@
 //! | A message that is | is kept | and sent again |
 //! |---|---|---|
 //! | an offer | not at all | never |
-//! | an offer with `carry_over` | once a leader has said that it did not accept it | to the next leader, unless the session ends or an earlier one may be lost |
 //! | an offer with a window | until it is committed | after each new binding |
 //! | a request | until the next one begins | when the client's state machine decides so |
 
@@ -82,12 +81,8 @@ impl Unconfirmed {
 
     /// Notes that the first unsent offer has been sent.
     pub(super) fn on_resent(&mut self) {
-        if self.window.is_some() {
-            self.sent_length += self.next().len();
-            self.sent += 1;
-        } else {
-            self.messages.remove(1);
-        }
+        self.sent_length += self.next().len();
+        self.sent += 1;
     }
 
     /// Notes that a new offer has been sent.
@@ -123,23 +118,6 @@ impl Unconfirmed {
     pub(super) const fn rewind(&mut self) {
         (self.sent, self.sent_length) = (0, 0);
     }
-
-    /// Takes the offers that a leader did not accept. They precede those that it was never sent.
-    pub(super) fn carry(&mut self, mut unaccepted: MessageQueue) {
-        unaccepted.append(&mut self.messages);
-        self.messages = unaccepted;
-    }
-
-    /// Gives up the carried offers, because they would be applied after a gap. Returns whether there
-    /// were any.
-    pub(crate) fn drop_carried(&mut self) -> bool {
-        let has_carried = self.window.is_none() && self.has_unsent();
-        if has_carried {
-            let offers = self.messages.len() - usize::from(self.has_request);
-            self.messages.remove(offers);
-        }
-        has_carried
-    }
 }
 
 #[cfg(test)]
@@ -158,39 +136,13 @@ pub(super) mod tests {
         bytes
     }
 
-    fn carry(queue: &mut Unconfirmed, offers: &[&[u8]]) {
-        let mut unaccepted = MessageQueue::default();
-        offers.iter().for_each(|it| unaccepted.push(0, &[it]));
-        queue.carry(unaccepted);
-    }
-
     #[test]
-    fn carried_offers_keep_their_order_across_transfers_and_precede_the_request() {
-        let mut queue = Unconfirmed::default();
-        queue.set_request(b"abandoned");
-        carry(&mut queue, &[b"a", b"bb", b"c"]);
-        queue.set_request(b"request");
-        assert_eq!(resend(&mut queue, 2), b"abb");
-        carry(&mut queue, &[b"bb"]);
-        assert_eq!(resend(&mut queue, 9), b"bbc");
-        assert_eq!(queue.next(), b"request");
-    }
-
-    #[test]
-    fn a_loss_drops_the_carried_offers_but_neither_the_request_nor_a_window() {
-        let mut queue = Unconfirmed::default();
-        queue.set_request(b"request");
-        assert!(!queue.drop_carried());
-        carry(&mut queue, &[b"a", b"b"]);
-        assert!(queue.drop_carried());
-        assert_eq!((queue.has_unsent(), queue.next()), (false, &b"request"[..]));
-
+    fn a_window_keeps_no_request() {
         let mut queue = Unconfirmed::with_window(2);
         queue.on_offer(b"a");
         queue.set_request(b"refused");
         queue.on_offer(b"b");
         queue.rewind();
-        assert!(!queue.drop_carried());
         assert_eq!(resend(&mut queue, 9), b"ab");
     }
 

@@ -162,11 +162,6 @@ impl Caller {
         self.request = None;
     }
 
-    /// Notes that every plain offer so far is either committed or about to be offered again.
-    pub(crate) const fn on_offers_carried(&mut self) {
-        self.last_offer = 0;
-    }
-
     /// Returns whether a request has been sent and lacks its answer.
     pub(crate) const fn has_request(&self) -> bool {
         self.request.is_some()

@@ -8,7 +8,7 @@ use super::facts::PublicationInfo;
 use crate::{
     counters::type_id,
     log::{
-        Appender, Claim, Fragment, Refused, ReservedValueSupplier,
+        Appender, Claim, Refused, ReservedValueSupplier,
         load::{FirstHeader, Loaded, NoFrame},
     },
 };
@@ -172,16 +172,6 @@ impl ExclusivePublication {
         let loaded = self.appender.publish_loaded(first, filled, wanted);
         self.facts.wake_consumers();
         loaded
-    }
-
-    /// Passes the messages appended after `position` to the handler, so that the caller can resend
-    /// them elsewhere. Returns whether all of them were still available. A UDP publication retains
-    /// one term length of data until it is closed. An IPC publication retains none.
-    pub fn read_back(&self, position: i64, handler: impl FnMut(Fragment<'_>)) -> bool {
-        if self.facts.is_ipc() || self.is_closed() {
-            return position == self.position();
-        }
-        self.appender.read_back(position, handler)
     }
 
     /// Returns the position after the last append. It remains valid after the publication is

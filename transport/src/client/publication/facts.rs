@@ -29,7 +29,6 @@ pub struct PublicationInfo {
     lifeline: HandleState,
     link: Arc<Link>,
     append_waker: AppendWaker,
-    is_ipc: bool,
 }
 
 /// Returns a number that changes whenever the receiver's machine answers a datagram with ICMP "port
@@ -82,7 +81,6 @@ impl PublicationInfo {
             limit,
             lifeline,
             append_waker,
-            is_ipc,
             link,
         }
     }
@@ -209,10 +207,6 @@ impl PublicationInfo {
     /// Closes the publication. Only the first call has an effect.
     pub(crate) fn release(&self, revoke: bool) {
         self.link.release(&self.lifeline, revoke);
-    }
-
-    pub(crate) fn is_ipc(&self) -> bool {
-        self.is_ipc
     }
 
     pub(crate) fn link(&self) -> &Arc<Link> {

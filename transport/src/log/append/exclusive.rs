@@ -7,17 +7,13 @@ use taranis_runtime::mem::{Word32, Word64};
 
 use super::{Producer, Reservation, ReservedValueSupplier, frame_room, tail::Tails, total_length};
 use crate::log::{
-    assemble::ImageAssembler,
     claim::{Claim, Refused},
     clean::CleanAhead,
     frame::{
-        FRAME_ALIGNMENT, Fragment, HEADER_LENGTH, HeaderWords, Source, TYPE_DATA, frame_length,
-        type_of,
+        FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, Source, TYPE_DATA, frame_length, type_of,
     },
-    latch::Latch,
     metadata::{Constants, LogError},
     network::filler::Filler,
-    read::Reader,
     shape::{Partition, RawTail, Shape},
     status::Status,
     term::{Term, Terms},
@@ -295,28 +291,6 @@ impl Appender {
 
     pub(crate) fn source(&self) -> Source {
         self.producer.source()
-    }
-
-    /// Passes the complete messages after `position` to the handler. Returns whether all of them,
-    /// up to the appender's position, were still available.
-    ///
-    /// Use this only for a network publication, which keeps one term of data behind the sender for
-    /// retransmission (03 §2.9).
-    pub(crate) fn read_back(&self, position: i64, mut handler: impl FnMut(Fragment<'_>)) -> bool {
-        let end = self.position();
-        let kept = end - i64::from(self.shape().term_length())..=end;
-        if !kept.contains(&position) || !self.shape().is_frame_position(position) {
-            return position == end;
-        }
-        let mut reader = Reader::new(self.terms().clone(), Word64::alone(position), Latch::new());
-        let mut assembler = ImageAssembler::default();
-        // The messages span at most two terms, and each poll reads within one.
-        for _ in 0..2 {
-            reader.bounded_poll(end, usize::MAX, |fragment| {
-                assembler.on_fragment(fragment, &mut handler);
-            });
-        }
-        reader.position() == end
     }
 
     /// Returns the position after everything appended so far.

@@ -31,7 +31,7 @@ struct Scene {
 impl Scene {
     /// Begins the request `one`.
     fn start(test: &str) -> Self {
-        let asking = RequestFixture::of(World::with_options(test, 2, false, identity));
+        let asking = RequestFixture::of(World::with_options(test, 2, identity));
         let mut scene = Self {
             asking,
             seen: Seen::default(),
@@ -170,7 +170,7 @@ fn a_silent_leader_is_sent_no_request() {
 #[test]
 fn an_offer_without_a_number_may_be_lost_unless_a_binding_has_followed_it() {
     for (responds, may_have_lost) in [(true, false), (false, true)] {
-        let asking = RequestFixture::of(World::with_options("aeron-offer", 2, false, identity));
+        let asking = RequestFixture::of(World::with_options("aeron-offer", 2, identity));
         let mut scene = Scene {
             asking,
             seen: Seen::default(),

@@ -43,17 +43,12 @@ struct World {
 impl World {
     /// Creates a session in term 4, with `leaders` scripted leaders. Its client resends requests.
     fn new(test: &str, leaders: usize) -> Self {
-        Self::with(test, leaders, false)
-    }
-
-    fn with(test: &str, leaders: usize, carry_over: bool) -> Self {
-        Self::with_options(test, leaders, carry_over, ClusterClient::at_least_once)
+        Self::with_options(test, leaders, ClusterClient::at_least_once)
     }
 
     fn with_options(
         test: &str,
         leaders: usize,
-        carry_over: bool,
         options: fn(ClusterClient) -> ClusterClient,
     ) -> Self {
         let fresh = FreshDir::in_shm(test);
@@ -80,7 +75,6 @@ impl World {
         };
         let context = ClusterContext {
             ingress_channel: IPC.to_owned(),
-            carry_over,
             ..ClusterContext::default()
         };
         let settings = (context, Endpoints::parse("").unwrap());
@@ -257,7 +251,7 @@ fn an_early_publication_to_an_invited_leader_is_used_only_if_that_leader_confirm
 /// client.
 #[test]
 fn a_client_waits_250_ms_for_the_final_handover_notice_of_the_old_leader() {
-    let mut world = World::with("client-last-word", 2, true);
+    let mut world = World::with_options("client-last-word", 2, |it| it.with_window(1));
     let announcement = HandingOver {
         cluster_session_id: ID,
         leadership_term_id: 4,
@@ -274,13 +268,12 @@ fn a_client_waits_250_ms_for_the_final_handover_notice_of_the_old_leader() {
         }
         assert_eq!(session.leadership_term_id(), term);
     }
-    assert!(session.may_have_lost());
 }
 
 #[test]
-fn the_handler_of_a_leader_change_learns_whether_messages_may_be_lost() {
+fn the_handler_of_a_leader_change_learns_that_plain_offers_may_be_lost() {
     for is_transfer in [true, false] {
-        let mut world = World::with("client-may-have-lost", 2, true);
+        let mut world = World::new("client-may-have-lost", 2);
         if is_transfer {
             let final_notice = HandingOver {
                 cluster_session_id: ID,
@@ -298,7 +291,7 @@ fn the_handler_of_a_leader_change_learns_whether_messages_may_be_lost() {
                 session.poll_events(Now::read(), |event| loss_flags.push(event.may_have_lost()));
             polled.unwrap();
         }
-        assert_eq!(loss_flags, [!is_transfer]);
+        assert_eq!(loss_flags, [true]);
     }
 }
 

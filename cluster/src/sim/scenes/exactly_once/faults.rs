@@ -129,13 +129,11 @@ fn a_new_leader_is_reported_with_whether_an_offer_was_lost() {
     client.ask(&mut stage, 4, 3);
 }
 
-/// The old leader reads neither message. The session carries the offer over, and the request is
-/// sent again, each with a new number.
+/// The old leader reads neither message.
 #[test]
-fn a_transfer_carries_an_offer_over_but_not_a_request() {
+fn after_a_transfer_a_lost_offer_is_reported_and_the_request_is_sent_again() {
     let (mut stage, _) = stage().started();
-    let mut context = context(&stage);
-    context.carry_over = true;
+    let context = context(&stage);
     let client = Puppet::start_with(&mut stage, context);
     client.ask(&mut stage, 1, 1);
     stage.lose(|datagram| datagram.to.port() == INGRESS_PORT);
@@ -145,8 +143,8 @@ fn a_transfer_carries_an_offer_over_but_not_a_request() {
     let old = stage.request_transfer(None).unwrap();
     stage.until("it steps down", |it| it.leader() != Some(old));
     stage.mend_wire();
-    assert!(!client.has_lost(&mut stage));
-    client.expect(&mut stage, 3, 3);
+    assert!(client.has_lost(&mut stage));
+    client.expect(&mut stage, 3, 2);
     stage.settle();
-    client.ask(&mut stage, 4, 4);
+    client.ask(&mut stage, 4, 3);
 }

@@ -1,4 +1,4 @@
-//! Tests of a client that never resends during a leadership transfer. Every message that it offered
+//! Tests of offers in flight during a leadership transfer. With a window, every message that was offered
 //! successfully must be applied once and in order.
 
 use super::*;
@@ -25,17 +25,14 @@ struct Stream {
 }
 
 /// A client that offers numbered messages at a steady rate. Some messages span several frames.
-fn numbering(stream: Stream) -> impl Script {
+fn numbering(stream: Stream, aeron: Aeron, mut client: ClusterClient) -> impl Agent {
     let (mut due_ns, mut deaf_until_ns) = (0, 0);
-    move |link, cycle| {
+    agent("streamer", move |cycle| {
         let now = cycle.now;
         cycle.wake.at(now.mono_ns + PACE_NS);
-        let Some(session) = link.session(now) else {
-            return 0;
-        };
         let number = stream.offered.get();
         let is_due = number < stream.allowed.get() && now.mono_ns >= due_ns;
-        let is_offered = is_due && session.offer(&message(number), now).is_ok();
+        let is_offered = is_due && client.offer(&message(number), now).is_ok();
         if is_offered {
             stream.offered.add(1);
             due_ns = now.mono_ns + PACE_NS;
@@ -44,9 +41,9 @@ fn numbering(stream: Stream) -> impl Script {
             deaf_until_ns = now.mono_ns + stream.deaf_ns.get();
             stream.deaf_ns.set(0);
         }
-        let polled = (now.mono_ns >= deaf_until_ns).then(|| stream.poll(session, now));
+        let polled = (now.mono_ns >= deaf_until_ns).then(|| stream.poll(&mut client, &aeron, now));
         polled.unwrap_or(0) + usize::from(is_offered)
-    }
+    })
 }
 
 fn message(number: i64) -> Vec<u8> {
@@ -55,35 +52,42 @@ fn message(number: i64) -> Vec<u8> {
 }
 
 impl Stream {
-    fn poll(&self, session: &mut ClusterSession, now: Now) -> usize {
-        let leaders = self.leaders.get();
-        let polled = session.poll(now, |egress| match egress {
-            Egress::Message { payload, .. } => {
-                let word = |at: usize| i64::from_le_bytes(*payload[at..].first_chunk().unwrap());
-                self.early.add(i64::from(word(0) < word(8)));
-                self.late.add(i64::from(word(0) > word(8)));
-                self.answered.add(1);
+    fn poll(&self, client: &mut ClusterClient, aeron: &Aeron, now: Now) -> usize {
+        let mut events = 0;
+        let polled = client.poll(aeron, now, |event| {
+            events += 1;
+            self.doubts.add(i64::from(event.may_have_lost()));
+            match event {
+                ClientEvent::Message { payload, .. } => {
+                    let word =
+                        |at: usize| i64::from_le_bytes(*payload[at..].first_chunk().unwrap());
+                    self.early.add(i64::from(word(0) < word(8)));
+                    self.late.add(i64::from(word(0) > word(8)));
+                    self.answered.add(1);
+                }
+                ClientEvent::NewLeader { .. } => self.leaders.add(1),
+                _ => {}
             }
-            Egress::NewLeader { .. } => self.leaders.add(1),
-            Egress::Session { .. } => {}
         });
-        let is_doubt = self.leaders.get() > leaders && session.may_have_lost();
-        self.doubts.add(i64::from(is_doubt));
-        polled.unwrap()
+        polled.unwrap();
+        events
     }
 
     /// Starts the cluster and then the client, and waits for the first answers.
-    fn start(mut stage: Stage, carry_over: bool) -> (Stage, Self) {
+    fn start(mut stage: Stage, has_window: bool) -> (Stage, Self) {
         stage.log_channel = "aeron:udp?term-length=1m";
         stage.start_all();
         let context = ClusterContext {
-            carry_over,
             ingress_channel: "aeron:udp?term-length=256k".to_owned(),
             ..stage.context()
         };
         let stream = Self::default();
         stream.allowed.set(i64::MAX);
-        stage.start_script(context, "streamer", numbering(stream.clone()));
+        let mut client = ClusterClient::new(context.clone()).unwrap();
+        if has_window {
+            client = client.with_window(1_024);
+        }
+        stage.start_client(context, |aeron, _| numbering(stream.clone(), aeron, client));
         stream.await_progress(&mut stage, 0);
         (stage, stream)
     }
@@ -176,12 +180,12 @@ fn an_orderly_shutdown_of_the_leader_loses_nothing() {
     stream.has_lost_nothing(&mut stage);
 }
 
-/// If the leader is killed, the client must report that messages may have been lost. This holds
+/// If the leader is killed, a client without a window must report that messages may have been lost. This holds
 /// even if the leader has announced a transfer and its successor has contacted the client.
 #[test]
 fn a_client_reports_possible_loss_when_the_leader_is_killed() {
     for is_announced in [false, true] {
-        let (mut stage, stream) = Stream::start(Stage::new(7), true);
+        let (mut stage, stream) = Stream::start(Stage::new(7), false);
         let leader = stage.leader().unwrap();
         if is_announced {
             stage.request_transfer(None).unwrap();
@@ -195,10 +199,10 @@ fn a_client_reports_possible_loss_when_the_leader_is_killed() {
     }
 }
 
-/// Without the `carry_over` setting, a session must not send the new leader the messages that the
+/// Without a window, a session must not send the new leader the messages that the
 /// old one missed. Such a client resends them itself, so they would be applied twice.
 #[test]
-fn nothing_is_carried_over_unless_carry_over_is_set() {
+fn nothing_is_sent_again_without_a_window() {
     let (mut stage, stream) = Stream::start(Stage::new(8), false);
     stream.deaf_ns.set(40 * MS as i64);
     stream.hand_over(&mut stage, None);
@@ -209,12 +213,11 @@ fn nothing_is_carried_over_unless_carry_over_is_set() {
 /// This client resends its request after a leader change, so the session must not send it to the
 /// new leader as well.
 #[test]
-fn a_session_does_not_carry_over_a_request_that_is_resent() {
+fn a_session_does_not_repeat_a_request_that_its_client_resends() {
     let mut stage = Stage::new(9);
     stage.log_channel = "aeron:udp?term-length=1m";
     stage.start_all();
-    let mut context = stage.context();
-    context.carry_over = true;
+    let context = stage.context();
     let answered = Shared::default();
     stage.start_script(context, "asker", asker(message, answered.clone()));
     for _ in 0..4 {

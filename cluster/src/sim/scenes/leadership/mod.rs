@@ -1,10 +1,10 @@
 //! Scenes with changes of leader, and with followers that fall behind.
 
-mod carrying;
 mod catch_ups;
 mod commits;
 mod failovers;
 mod handovers;
+mod in_flight;
 mod overruns;
 mod pauses;
 mod progress;
