@@ -64,7 +64,7 @@ pub enum CatalogError {
     /// changed.
     #[error(
         "Found potentially incomplete last fragment straddling page boundary in file: {path}\n\
-         Run `ArchiveTool verify` for corrective action! (The fragment begins at byte {begin}; `taranis archive verify --cut-torn-tail` cuts it off.)"
+         Run `ArchiveTool verify` for corrective action! (The fragment begins at byte {begin}; `taranis archive verify DIR --cut-torn-tail` cuts it off.)"
     )]
     Torn {
         /// The segment file.

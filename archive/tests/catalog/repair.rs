@@ -247,7 +247,7 @@ fn a_last_frame_that_may_be_torn_is_refused_or_cut_off() {
     let refused = case.repair(TornTail::Refuse).unwrap_err().to_string();
     let expected = format!(
         "Found potentially incomplete last fragment straddling page boundary in file: {}\n\
-         Run `ArchiveTool verify` for corrective action! (The fragment begins at byte 3072; `taranis archive verify --cut-torn-tail` cuts it off.)",
+         Run `ArchiveTool verify` for corrective action! (The fragment begins at byte 3072; `taranis archive verify DIR --cut-torn-tail` cuts it off.)",
         file.display()
     );
     assert_eq!(refused, expected);

@@ -246,12 +246,13 @@ fn an_early_publication_to_an_invited_leader_is_used_only_if_that_leader_confirm
     }
 }
 
-/// In a leadership transfer, the client waits only 250 ms for the old leader's final notice of
+/// In a leadership transfer, a client with a window waits only 250 ms for the old leader's final notice of
 /// which messages it accepted. That leader may have stopped, and the new leader times out a silent
 /// client.
 #[test]
 fn a_client_waits_250_ms_for_the_final_handover_notice_of_the_old_leader() {
-    let mut world = World::with_options("client-last-word", 2, |it| it.with_window(1));
+    let mut world = World::new("client-last-word", 2);
+    world.session().numbering = Some(Box::new(super::Numbering::with_window(None)));
     let announcement = HandingOver {
         cluster_session_id: ID,
         leadership_term_id: 4,
