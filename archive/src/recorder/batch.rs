@@ -1,7 +1,7 @@
 //! The frames that a synced recording gathers for its next write.
 //!
-//! Only one synced write is in flight at a time. In a flood, the frames of the next one are copied and
-//! checksummed meanwhile, so that the disk does not wait for that.
+//! The disk gets only one synced write at a time. In a flood, the frames of the next one are copied and
+//! checksummed meanwhile, and a full batch is queued behind it, so that the disk waits for no thread.
 
 use std::ops::Range;
 
@@ -64,6 +64,12 @@ impl Batch {
             let start = self.frames.as_ref().map_or(piece.position, |it| it.start);
             self.frames = Some(start..piece.next_position);
         }
+    }
+
+    /// Returns whether it has data frames, and can take no more.
+    #[inline]
+    pub(super) fn is_full(&self) -> bool {
+        self.frames.is_some() && self.room(false).is_none()
     }
 
     /// Removes the data frames, for a write.

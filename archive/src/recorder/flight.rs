@@ -83,6 +83,7 @@ impl Write {
 struct InFlightWrite {
     write: Write,
     state: WriteState,
+    uses_helper: bool,
     done: usize,
     tries: u32,
 }
@@ -137,6 +138,10 @@ impl WriteQueue {
         self.writes.iter().map(|it| &it.write)
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.writes.len()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.writes.is_empty()
     }
@@ -149,6 +154,17 @@ impl WriteQueue {
             return 0;
         }
         WRITES_MAX - self.writes.len()
+    }
+
+    /// Returns whether a synced write may be added although there is no [room](Self::room). It then begins
+    /// only once the one in flight is on disk, so the disk still has one at a time.
+    pub(super) fn has_room_behind(&self) -> bool {
+        self.writes.len() == 1 && self.is_on_helper()
+    }
+
+    /// Returns whether the helper thread makes the first write.
+    pub(super) fn is_on_helper(&self) -> bool {
+        self.writes.front().is_some_and(|it| it.uses_helper)
     }
 
     /// Returns whether a write of the partly filled page is in flight.
@@ -164,6 +180,7 @@ impl WriteQueue {
             done: if write.is_body_due { HEADER } else { 0 },
             write,
             state: WriteState::Waiting,
+            uses_helper: self.uses_helper,
             tries: 0,
         });
         self.stage(files);
@@ -171,12 +188,15 @@ impl WriteQueue {
 
     /// Submits the waiting writes, and returns how many were submitted.
     pub(super) fn stage(&mut self, files: &mut FileOps) -> usize {
+        if !self.has_waiting() {
+            return 0;
+        }
         let mut staged = 0;
-        for write in &mut self.writes {
+        for (index, write) in self.writes.iter_mut().enumerate() {
             if write.state != WriteState::Waiting {
                 continue;
             }
-            let Some(ticket) = write.stage(files, self.durability, self.uses_helper) else {
+            let Some(ticket) = write.stage(files, self.durability, index > 0) else {
                 break;
             };
             write.state = WriteState::Staged(ticket);
@@ -185,9 +205,16 @@ impl WriteQueue {
         staged
     }
 
-    /// Returns whether a write waits to be submitted.
+    /// Returns whether a write can be submitted. The rest of a synced one first waits until the write behind it
+    /// has been refused, so that the file's last synced write is always the one that a new one must follow.
     pub(super) fn has_waiting(&self) -> bool {
-        self.writes.iter().any(|it| it.state == WriteState::Waiting)
+        let mut rest = self
+            .writes
+            .iter()
+            .skip_while(|it| it.state != WriteState::Waiting);
+        rest.next().is_some()
+            && (self.durability == Durability::Taken
+                || rest.all(|it| it.state == WriteState::Waiting))
     }
 
     pub(super) fn owns(&self, ticket: Ticket) -> bool {
@@ -238,16 +265,14 @@ impl WriteQueue {
 }
 
 impl InFlightWrite {
-    fn stage(
-        &self,
-        files: &mut FileOps,
-        durability: Durability,
-        uses_helper: bool,
-    ) -> Option<Ticket> {
+    fn stage(&self, files: &mut FileOps, durability: Durability, follows: bool) -> Option<Ticket> {
         let Write { file, span, at, .. } = &self.write;
         let span = span.as_ref()?;
         let rest = part(span, self.done, span.len() - self.done);
-        let write = if uses_helper {
+        if follows && durability == Durability::OnDisk {
+            return files.write_behind(*file, rest, at + self.done as u64).ok();
+        }
+        let write = if self.uses_helper {
             FileOps::write_on_helper
         } else {
             FileOps::write

@@ -196,7 +196,7 @@ fn no_acknowledged_frame_is_lost_to_zeros_or_to_a_torn_write_into_them() {
     assert!(zeroed_rounds >= 10, "{zeroed_rounds}");
 }
 
-/// Recovery relies on there being one write in flight, which lies in one term, and has at most `file_io_max_length`.
+/// Recovery relies on the disk having one write at a time, which lies in one term, and has at most `file_io_max_length`.
 #[test]
 fn a_flood_is_written_in_the_longest_writes_that_recovery_allows() {
     const TERM: i64 = 16 << 20;
@@ -235,6 +235,37 @@ fn a_flood_is_written_in_the_longest_writes_that_recovery_allows() {
         );
         drop(publication);
         world.kill_archive_after(rng.u64(..40));
+        world.lose_power();
+        let stop = world.stop();
+        assert!(stop >= recorded, "{seed}");
+        assert_eq!(
+            (world.scrub(), world.replay_to(stop)),
+            (0, Ok(())),
+            "{seed}"
+        );
+    }
+}
+
+/// A write that passed an unfinished one would leave a gap before valid frames, which recovery takes for damage.
+#[test]
+fn a_queued_write_passes_none_that_is_short_or_interrupted() {
+    for seed in 0..24 {
+        let (mut rng, mut settings) = (Rng::with_seed(seed), Settings::seeded(seed));
+        (settings.disk.slow_ppm, settings.disk.slow) = (1_000_000, Delay::between(MS, 2 * MS));
+        settings.disk.short_ppm = 300_000;
+        let world = World::with(settings, |storage| {
+            synced(storage);
+            storage.file_io_max_length = Bytes(256 << 10);
+        });
+        let mut world = world.with_checksums(true);
+        let mut publication = world.record_on("aeron:ipc?term-length=16m").0;
+        let end = rng.i64(300_000..1_500_000);
+        let recorded = world.until("the flood is under way", |world| {
+            while publication.offer(&[FILL; 1_376]).is_ok() {}
+            world.rec_pos(0).filter(|it| *it > end)
+        });
+        world.run_for(rng.u64(..4 * MS));
+        drop(publication);
         world.lose_power();
         let stop = world.stop();
         assert!(stop >= recorded, "{seed}");

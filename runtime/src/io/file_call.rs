@@ -5,12 +5,15 @@ use std::{
     io,
     ops::Range,
     os::fd::{AsRawFd, OwnedFd, RawFd},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use super::{
     completions::Outcome,
-    files::{Durability, FileAccess, FileAction, FileToken, pages_outside},
+    files::{Durability, FileAccess, FileAction, FileToken, Route, pages_outside},
     socket::IoFailure,
 };
 use crate::mem::{Span, region::REGION_ALIGNMENT, space::allocate_range};
@@ -21,6 +24,9 @@ pub(crate) struct OpenFile {
     pub(crate) fd: OwnedFd,
     pub(crate) access: FileAccess,
     pub(crate) is_patient: bool,
+    /// Whether the last synced write that was made as a call has moved all of its bytes. Such calls
+    /// pass through one queue, which orders the accesses.
+    is_whole: AtomicBool,
 }
 
 /// One system call on an open file.
@@ -36,6 +42,7 @@ impl OpenFile {
             fd: token.source.into_os(),
             access: token.access,
             is_patient: token.is_patient,
+            is_whole: AtomicBool::new(false),
         })
     }
 
@@ -54,6 +61,25 @@ impl OpenFile {
         }
         Err(io::Error::from_raw_os_error(libc::EINVAL))
     }
+
+    fn write(
+        &self,
+        span: &Span,
+        at: u64,
+        durability: Durability,
+        route: Route,
+    ) -> io::Result<Outcome> {
+        if route == Route::Behind && !self.is_whole.load(Relaxed) {
+            return Err(io::Error::from_raw_os_error(libc::EAGAIN));
+        }
+        let checked = self.check(span, at);
+        let written = checked.and_then(|()| write(self.fd.as_raw_fd(), span, at, durability));
+        if durability == Durability::OnDisk {
+            let is_whole = matches!(written, Ok(Outcome::Moved(count)) if count == span.len());
+            self.is_whole.store(is_whole, Relaxed);
+        }
+        written
+    }
 }
 
 impl FileCall {
@@ -68,11 +94,9 @@ impl FileCall {
             }
             FileAction::Close => false,
             FileAction::Write {
-                durability,
-                may_block,
-                ..
+                durability, route, ..
             } => {
-                *may_block
+                *route != Route::Any
                     || *durability == Durability::OnDisk
                     || self.file.access == FileAccess::Direct
                     || self.file.is_patient
@@ -113,11 +137,8 @@ impl FileCall {
                 span,
                 at,
                 durability,
-                ..
-            } => self
-                .file
-                .check(span, *at)
-                .and_then(|()| write(fd, span, *at, *durability)),
+                route,
+            } => self.file.write(span, *at, *durability, *route),
             FileAction::Sync { keep } => sync(fd).inspect(|_| {
                 if let Some(keep) = keep {
                     trim(fd, keep);
@@ -258,8 +279,30 @@ mod tests {
             fd: opened.unwrap().into(),
             access: FileAccess::Buffered,
             is_patient: false,
+            is_whole: AtomicBool::new(false),
         });
         FileCall { file, act }
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "creates files")]
+    fn a_write_behind_is_made_only_after_a_whole_synced_one() {
+        let directory = FreshDir::on_disk("behind");
+        let path = directory.join("file");
+        fs::write(&path, []).unwrap();
+        let (file, span) = (
+            call(&path, FileAction::Close).file,
+            Region::heap(64).span(0, 64).unwrap(),
+        );
+        let write = |at, durability, route| file.write(&span, at, durability, route).is_ok();
+        let behind = || write(64, Durability::OnDisk, Route::Behind);
+        assert!(write(0, Durability::OnDisk, Route::Helper));
+        assert!(!write(u64::MAX, Durability::OnDisk, Route::Helper));
+        // An unsynced write, such as one of zeros, makes up for no failure.
+        assert!(write(0, Durability::Taken, Route::Helper) && !behind());
+        assert_eq!(fs::metadata(&path).unwrap().len(), 64);
+        assert!(write(0, Durability::OnDisk, Route::Helper) && behind());
+        assert_eq!(fs::metadata(&path).unwrap().len(), 128);
     }
 
     #[test]

@@ -57,8 +57,7 @@ pub(crate) enum FileAction {
         span: Span,
         at: u64,
         durability: Durability,
-        /// Whether the write stays off the ring, because it may block inside the file system.
-        may_block: bool,
+        route: Route,
     },
     Sync {
         /// If set, the file's blocks outside this byte range are deallocated after the sync.
@@ -72,6 +71,17 @@ pub(crate) enum FileAction {
     Evict(Range<u64>),
     /// Drops this reference to the file, which closes it if it is the last one.
     Close,
+}
+
+/// Who makes a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Route {
+    /// The ring, where the backend has one and the write suits it.
+    Any,
+    /// The fsync worker, because the write may block inside the file system.
+    Helper,
+    /// The fsync worker, and only if its last synced write to the file was whole.
+    Behind,
 }
 
 /// An open file that no agent owns yet. `BlockingOp::OpenFile` creates it, and `FileOps::adopt`
@@ -242,7 +252,7 @@ impl FileOps {
         at: u64,
         durability: Durability,
     ) -> Result<Ticket, Full> {
-        self.stage_write(file, span, at, durability, false)
+        self.stage_write(file, span, at, durability, Route::Any)
     }
 
     /// Like [`Self::write`], for a write that may change the file's extents. The fsync worker makes
@@ -257,7 +267,17 @@ impl FileOps {
         at: u64,
         durability: Durability,
     ) -> Result<Ticket, Full> {
-        self.stage_write(file, span, at, durability, true)
+        self.stage_write(file, span, at, durability, Route::Helper)
+    }
+
+    /// Queues a synced write behind the file's last synced one, which [the fsync worker](Self::write_on_helper)
+    /// must have got. It begins as soon as that one is on disk, without waiting for this thread. If that one fails
+    /// or is short, this one writes nothing, and fails as if it would block.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn write_behind(&mut self, file: File, span: Span, at: u64) -> Result<Ticket, Full> {
+        self.stage_write(file, span, at, Durability::OnDisk, Route::Behind)
     }
 
     fn stage_write(
@@ -266,13 +286,13 @@ impl FileOps {
         span: Span,
         at: u64,
         durability: Durability,
-        may_block: bool,
+        route: Route,
     ) -> Result<Ticket, Full> {
         let write = FileAction::Write {
             span,
             at,
             durability,
-            may_block,
+            route,
         };
         self.stage(file, write)
     }

@@ -1,7 +1,7 @@
 //! In-flight operations in the simulator: their effect when they complete, and the effect that
 //! remains if their process is killed first.
 
-use std::{net::IpAddr, ops::Range, path::Path};
+use std::{cell::Cell, net::IpAddr, ops::Range, path::Path, rc::Rc};
 
 use super::{
     HostId, ProcessId,
@@ -66,6 +66,19 @@ pub(super) struct Write {
     /// Whether the write reaches the page cache but its sync then fails.
     pub(super) fails: bool,
     pub(super) access: FileAccess,
+    /// That of the write behind which this one is queued.
+    pub(super) behind: Option<Wholeness>,
+    pub(super) wholeness: Wholeness,
+}
+
+/// Whether a write has completed with all of its bytes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Wholeness(Rc<Cell<bool>>);
+
+impl Write {
+    fn may_begin(&self) -> bool {
+        self.behind.iter().all(|it| it.0.get())
+    }
 }
 
 impl Work {
@@ -105,9 +118,14 @@ impl WorldState {
                 span.write(&bytes);
                 return (Outcome::Moved(count), bytes);
             }
+            Work::Write(write) if !write.may_begin() => Err(errno(libc::EAGAIN)),
             Work::Write(write) => {
                 let len = self.length_taken(&write);
-                self.write(host, &write, len)
+                let written = self.write(host, &write, len);
+                let is_whole =
+                    matches!(written, Ok(Outcome::Moved(count)) if count == write.span.len());
+                write.wholeness.0.set(is_whole);
+                written
             }
             Work::Sync {
                 file,
@@ -152,6 +170,7 @@ impl WorldState {
     pub(super) fn abandon(&mut self, operation: Operation) {
         let host = self.process(operation.process).host;
         match operation.work {
+            Work::Write(write) if !write.may_begin() => {}
             Work::Write(mut write) => {
                 let len = match self.random.disk.u8(0..3) {
                     0 => return,

@@ -8,7 +8,7 @@ use super::{
     agenda::Event,
     errno,
     network::{Packet, SendRequest},
-    operation::{Operation, Work, Write},
+    operation::{Operation, Wholeness, Work, Write},
     random::{Delay, happens},
     thread_io::{AgentIo, OpenFile, OpenSocket, ThreadIo},
     trace::Line,
@@ -20,7 +20,7 @@ use crate::{
         Socket, Ticket,
         burst::RECEIVES_PER_SOCKET,
         completions::Received,
-        files::{FileAction, FileOp, FileSource},
+        files::{FileAction, FileOp, FileSource, Route},
         net::{NetOp, Payload, Send},
         plain::net::RECEIVES_PER_AGENT,
         socket::SocketSource,
@@ -326,12 +326,16 @@ impl WorldState {
                 span,
                 at,
                 durability,
-                ..
+                route,
             } => {
                 let through = durability == Durability::OnDisk;
                 let fails = through && self.sync_fails(thread);
                 let open = self.thread(thread).agent(agent).file(file);
-                let access = open.access;
+                let (access, wholeness) = (open.access, Wholeness::default());
+                let behind = (route == Route::Behind).then(|| open.last_synced_write.clone());
+                if through {
+                    open.last_synced_write = wholeness.clone();
+                }
                 let work = refusal(access, &span, at).unwrap_or_else(|| {
                     Work::Write(Write {
                         file: open.file.clone(),
@@ -340,6 +344,8 @@ impl WorldState {
                         through,
                         fails,
                         access,
+                        behind,
+                        wholeness,
                     })
                 });
                 let takes = match (access, through) {
@@ -386,9 +392,14 @@ impl WorldState {
         happens(&mut self.random.disk, failing_ppm)
     }
 
-    /// Schedules a file operation after a random delay, unordered with the file's other operations.
+    /// Schedules a file operation after a random delay, unordered with the file's other operations
+    /// unless it is queued behind them.
     fn disk_op(&mut self, thread: u32, file: File, ticket: Ticket, work: Work, takes: Delay) {
-        let from_ns = self.disk_ready_ns(thread);
+        let mut from_ns = self.disk_ready_ns(thread);
+        if matches!(&work, Work::Write(write) if write.behind.is_some()) {
+            let open = self.thread(thread).agent(ticket.agent()).file(file);
+            from_ns = from_ns.max(open.busy_until_ns);
+        }
         let (disk, rng) = (&self.settings.disk, &mut self.random.disk);
         let mut at = from_ns + takes.draw(rng);
         if happens(rng, disk.slow_ppm) {
@@ -474,6 +485,7 @@ impl OpenFile {
             file,
             access: token.access,
             busy_until_ns: 0,
+            last_synced_write: Wholeness::default(),
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-use super::{ProcessId, disk::SimFile, network::SocketId};
+use super::{ProcessId, disk::SimFile, network::SocketId, operation::Wholeness};
 use crate::io::{
     AgentId, CompletionQueue, File, FileAccess, Interest, IoQueues, IoWork, Outcome, Socket,
     Ticket, blocking::LookupQueue,
@@ -50,6 +50,7 @@ pub(super) struct OpenFile {
     pub(super) access: FileAccess,
     /// The time at which the file's last in-flight operation completes.
     pub(super) busy_until_ns: u64,
+    pub(super) last_synced_write: Wholeness,
 }
 
 impl ThreadIo {

@@ -51,11 +51,14 @@ impl Writer {
         Some(copies.append(piece))
     }
 
-    /// Writes the batch's data frames, or else its padding frame, unless a write is in flight. Returns the
-    /// work count.
+    /// Writes the batch's data frames, or else its padding frame, if no write is in flight. A full batch is
+    /// queued behind one. Returns the work count.
     #[inline]
     pub(super) fn write_batch(&mut self, to: OpenSegment, files: &mut FileOps) -> usize {
-        let Some(batch) = self.batch.as_mut().filter(|_| self.flight.is_empty()) else {
+        let flight = &self.flight;
+        let is_due =
+            |it: &&mut Batch| flight.is_empty() || flight.has_room_behind() && it.is_full();
+        let Some(batch) = self.batch.as_mut().filter(is_due) else {
             return 0;
         };
         if let Some(frames) = batch.take_frames()

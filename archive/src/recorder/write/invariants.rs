@@ -4,10 +4,12 @@
 //! 2. These positions never fall, and move by whole frame alignments.
 //! 3. The writes in flight go to the open segment's file, and end within it. A segment is therefore never
 //!    written in two modes at once.
-//! 4. They follow each other without an overlap, and without a gap other than the body of a padding frame.
+//! 4. They follow each other without a gap other than the body of a padding frame. Only a synced write overlaps
+//!    the one before it, in one page.
 //!    The positions that they complete ascend from the recorded position to at most the taken one.
 //! 5. A direct write covers whole pages, and only a direct writer keeps a page in memory.
-//! 6. At most one synced write is in flight. Recovery relies on that to tell damage from a torn write.
+//! 6. The disk has at most one synced write. Recovery relies on that to tell damage from a torn write. A second one
+//!    may wait behind it on the helper thread.
 //!
 //! A writer that has failed makes no more writes, and keeps only the first two.
 
@@ -45,6 +47,8 @@ struct Target {
 #[derive(Clone, Debug)]
 struct Submitted {
     is_to_open_file: bool,
+    /// Whether it waits on the helper thread behind the only other one.
+    is_behind: bool,
     /// The stream positions of its bytes, which are empty once it is complete.
     positions: Range<i64>,
     recorded_to: i64,
@@ -79,7 +83,10 @@ impl Positions {
             is_synced: writer.settings.durability == Durability::OnDisk,
         };
         let position = |offset| base.saturating_add_unsigned(offset);
+        let is_behind =
+            target.is_synced && writer.flight.len() == 2 && writer.flight.is_on_helper();
         let writes = writer.flight.iter().map(|write| Submitted {
+            is_behind,
             is_to_open_file: open.is_some_and(|it| it.file == write.file),
             positions: position(write.bytes().start)..position(write.bytes().end),
             recorded_to: write.recorded_to,
@@ -141,8 +148,12 @@ impl Positions {
                 "a write completes the wrong position",
             );
             if let Some(last) = &last {
-                check(!target.is_synced, "two synced writes are in flight");
-                check(start >= last.positions.end, "two writes overlap");
+                check(
+                    !target.is_synced || write.is_behind,
+                    "two synced writes are in flight",
+                );
+                let shared = if write.is_behind { PAGE as i64 } else { 0 };
+                check(start + shared >= last.positions.end, "two writes overlap");
                 check(
                     last.positions.is_empty() || start <= last.positions.end.max(last.recorded_to),
                     "two writes leave a gap",
@@ -180,6 +191,7 @@ mod tests {
         };
         let mut writes = [4_096..8_192, 8_192..16_384].map(|positions| Submitted {
             is_to_open_file: true,
+            is_behind: false,
             recorded_to: positions.end,
             positions,
         });

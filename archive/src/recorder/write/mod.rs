@@ -257,6 +257,8 @@ impl Writer {
             && !self.flight.has_open_page();
         let limit = match &self.batch {
             _ if !is_possible => None,
+            // Both copies are in use.
+            Some(_) if self.flight.len() > 1 => None,
             Some(batch) => (batch.room(!self.flight.is_empty())).map(|it| it.min(BATCH_PIECE_MAX)),
             None if self.is_one_at_a_time && !self.flight.is_empty() => None,
             None => (self.flight.room() >= writes).then(|| self.bytes_per_turn()),

@@ -22,7 +22,7 @@ use crate::{
         backend::IoWork,
         completions::Outcome,
         file_call::{FileCall, OpenFile, write_flags},
-        files::{Durability, File, FileAccess, FileAction, FileOp, FileOps, FileToken},
+        files::{Durability, File, FileAccess, FileAction, FileOp, FileOps, FileToken, Route},
         flushes::FlushLink,
         socket::IoFailure,
         table::put,
@@ -376,7 +376,7 @@ impl Files {
                 span,
                 at,
                 durability,
-                may_block: false,
+                route: Route::Any,
             },
         };
         self.call_on(transfer.file, act)
@@ -407,7 +407,7 @@ impl Transfer {
                 span,
                 at,
                 durability,
-                may_block: false,
+                route: Route::Any,
             } => (span, at, Kind::Write(durability)),
             act => return Err(act),
         };
