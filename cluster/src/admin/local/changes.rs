@@ -71,6 +71,7 @@ impl MemberChanges {
         self
     }
 
+    #[cfg(feature = "cli")]
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Change> {
         self.0.iter()
     }
