@@ -123,17 +123,6 @@ pub trait Backend {
     fn work(&self) -> IoWork;
 }
 
-/// How a running thread finds out which of its sockets have datagrams.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Asking {
-    /// Check the readiness of all sockets with one call, and receive only from the ready ones.
-    #[default]
-    First,
-    /// Try to receive from every socket in every cycle, except those that a park has just shown to
-    /// be empty.
-    Never,
-}
-
 /// Caps the duration of a park. Only datagrams, `io_uring` completions and the waker end a park, so
 /// a thread that expects anything else (`is_quiet` is false) parks for at most a millisecond. Any
 /// other thread parks for as long as its agents ask, up to `LONGEST_QUIET_PARK_NS`.

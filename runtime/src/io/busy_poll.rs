@@ -12,7 +12,6 @@ use std::{
 };
 
 use super::{
-    backend::Asking,
     net::{NetOp, NetOut},
     socket::Interest,
 };
@@ -27,16 +26,13 @@ impl BusyPoll {
         Self((micros > 0).then(|| (micros, Arc::new(Once::new()))))
     }
 
-    /// Returns how a backend must find datagrams.
+    /// Returns whether a backend receives from every socket in every cycle, and not only from the ready ones.
     ///
     /// A thread that spins never waits in its ring, and neither an armed multishot receive nor
     /// `epoll_wait` follows `SO_BUSY_POLL`. It therefore polls the card only if it receives from empty
     /// sockets. A thread that parks in a ring still arms its receives.
-    pub(super) const fn asking(&self) -> Asking {
-        match self.0 {
-            Some(_) => Asking::Never,
-            None => Asking::First,
-        }
+    pub(super) const fn tries_all_sockets(&self) -> bool {
+        self.0.is_some()
     }
 
     /// Enables busy polling on the receiving sockets that an agent is about to adopt.

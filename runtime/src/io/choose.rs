@@ -121,19 +121,15 @@ impl Backends {
         names: RegionMapper,
         blocking_ops: Option<BlockingOpCounter>,
     ) -> Result<BackendMaker, RingRefused> {
-        let (asking, busy_poll) = (self.busy_poll.asking(), self.busy_poll.clone());
+        let busy_poll = self.busy_poll.clone();
         let Some(ring) = self.next_ring()? else {
             return Ok(Box::new(move || {
-                Box::new(
-                    PlainBackend::new(names, blocking_ops)
-                        .asking(asking)
-                        .busy_polling(busy_poll),
-                )
+                Box::new(PlainBackend::new(names, blocking_ops).busy_polling(busy_poll))
             }));
         };
         Ok(Box::new(move || {
-            let backend = RingBackend::new(ring, names, blocking_ops)
-                .map(|it| it.asking(asking).busy_polling(busy_poll));
+            let backend =
+                RingBackend::new(ring, names, blocking_ops).map(|it| it.busy_polling(busy_poll));
             Box::new(backend.expect("a ring that was granted and not enabled can be enabled"))
         }))
     }

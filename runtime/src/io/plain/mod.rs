@@ -19,7 +19,7 @@ use self::{
 };
 use super::{
     agent_io::{self, index_of, post},
-    backend::{Asking, Backend, IoWork, park_ns},
+    backend::{Backend, IoWork, park_ns},
     blocking::{BlockingOpCounter, BlockingOpLink},
     busy_poll::BusyPoll,
     completions::{Outcome, RECEIVE_BUFFER_BYTES, ReceiveBuffer},
@@ -100,13 +100,6 @@ impl PlainBackend {
             clocks: Clocks::new(),
             busy_poll: BusyPoll::default(),
         }
-    }
-
-    /// Sets how the backend finds out which sockets have datagrams.
-    #[must_use]
-    pub(crate) fn asking(mut self, asking: Asking) -> Self {
-        self.watch.asking = asking;
-        self
     }
 
     /// Makes receives poll the network card's queues.
@@ -214,7 +207,10 @@ impl Backend for PlainBackend {
     fn collect(&mut self) {
         self.blocking_ops.turn(&mut self.agents);
         self.flushes_turn();
-        match self.watch.look(&mut self.work) {
+        match self
+            .watch
+            .look(self.busy_poll.tries_all_sockets(), &mut self.work)
+        {
             Readiness::Unknown => self.receive(),
             Readiness::Ready(count) => (0..count).for_each(|at| self.receive_on(at)),
         }

@@ -7,7 +7,7 @@ use std::{
     ptr,
 };
 
-use crate::io::backend::{Asking, IoWork};
+use crate::io::backend::IoWork;
 
 /// An epoll instance for a thread's receiving sockets and its waker, the descriptor that other
 /// threads write to in order to wake it.
@@ -25,7 +25,6 @@ pub(super) struct Poller {
     pub(super) watched: Vec<u32>,
     /// Whether a socket could not be registered with epoll, so that every socket must be tried.
     has_unregistered: bool,
-    pub(super) asking: Asking,
 }
 
 /// The sockets to receive from.
@@ -59,7 +58,6 @@ impl Poller {
             watches: 0,
             watched: Vec::new(),
             has_unregistered: epoll < 0,
-            asking: Asking::First,
         }
     }
 
@@ -124,11 +122,11 @@ impl Poller {
 
     /// Returns the sockets to receive from. It reuses the result of a park that has just ended, and
     /// skips epoll for a single socket, where a receive is cheaper.
-    pub(super) fn look(&mut self, work: &mut IoWork) -> Readiness {
+    pub(super) fn look(&mut self, tries_all: bool, work: &mut IoWork) -> Readiness {
         if std::mem::take(&mut self.is_fresh) {
             return Readiness::Ready(self.found);
         }
-        if self.has_unregistered || self.sockets < 2 || self.asking == Asking::Never {
+        if self.has_unregistered || self.sockets < 2 || tries_all {
             if self.watches > 0 {
                 work.system_calls += 1;
                 self.ask(0);

@@ -43,7 +43,7 @@ use self::{
 };
 use super::{
     agent_io::{self, index_of, post},
-    backend::{Asking, Backend, IoWork, LONGEST_PARK_NS, park_ns},
+    backend::{Backend, IoWork, LONGEST_PARK_NS, park_ns},
     blocking::{BlockingOpCounter, BlockingOpLink},
     busy_poll::BusyPoll,
     completions::{Outcome, Received},
@@ -88,7 +88,6 @@ pub struct RingBackend {
     /// Whether the thread's waker is attached, so that other threads can end a park.
     has_waker: bool,
     clocks: Clocks,
-    asking: Asking,
     busy_poll: BusyPoll,
     /// The watched descriptors. Each has a poll on the ring whose end has not been handled.
     watches: Watches,
@@ -133,16 +132,8 @@ impl RingBackend {
             has_waker: false,
             clocks: Clocks::new(),
             busy_poll: BusyPoll::default(),
-            asking: Asking::First,
             watches: Watches::default(),
         })
-    }
-
-    /// Sets how the backend finds out which sockets have datagrams.
-    #[must_use]
-    pub(crate) fn asking(mut self, asking: Asking) -> Self {
-        self.asking = asking;
-        self
     }
 
     /// Makes receives and waits poll the network card's queues.
@@ -257,7 +248,7 @@ impl RingBackend {
         }
         self.finish_receives();
         self.first = first.wrapping_add(1);
-        if self.asking == Asking::First {
+        if !self.busy_poll.tries_all_sockets() {
             for io in &mut self.agents {
                 io.sockets.arm_emptied(&mut self.shared.ring);
             }
