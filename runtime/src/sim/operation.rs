@@ -68,7 +68,8 @@ pub(super) struct Write {
     pub(super) access: FileAccess,
     /// That of the write behind which this one is queued.
     pub(super) behind: Option<Wholeness>,
-    pub(super) wholeness: Wholeness,
+    /// Its own, if it is synced.
+    pub(super) wholeness: Option<Wholeness>,
 }
 
 /// Whether a write has completed with all of its bytes.
@@ -124,7 +125,7 @@ impl WorldState {
                 let written = self.write(host, &write, len);
                 let is_whole =
                     matches!(written, Ok(Outcome::Moved(count)) if count == write.span.len());
-                write.wholeness.0.set(is_whole);
+                write.wholeness.inspect(|it| it.0.set(is_whole));
                 written
             }
             Work::Sync {

@@ -331,9 +331,9 @@ impl WorldState {
                 let through = durability == Durability::OnDisk;
                 let fails = through && self.sync_fails(thread);
                 let open = self.thread(thread).agent(agent).file(file);
-                let (access, wholeness) = (open.access, Wholeness::default());
+                let (access, wholeness) = (open.access, through.then(Wholeness::default));
                 let behind = (route == Route::Behind).then(|| open.last_synced_write.clone());
-                if through {
+                if let Some(wholeness) = &wholeness {
                     open.last_synced_write = wholeness.clone();
                 }
                 let work = refusal(access, &span, at).unwrap_or_else(|| {
