@@ -8,7 +8,10 @@ use std::{
 
 use taranis_runtime::{
     config::Bytes,
-    mem::{RegionMapper, error_log::ErrorLogReader},
+    mem::{
+        RegionMapper,
+        error_log::{DRIVER_PREFIXES, ErrorLogReader},
+    },
 };
 use taranis_transport::{
     client::{Aeron, Client, Handlers},
@@ -93,12 +96,10 @@ impl PrivateDriver {
                 // The lines before the last hold only Aeron's error code.
                 let text = entry.lossy_text();
                 let message = text.trim().lines().next_back().unwrap_or_default();
-                lines.push(printable(
-                    message
-                        .trim_start_matches("WARNING: ")
-                        .trim_start_matches("NOTICE: ")
-                        .as_bytes(),
-                ));
+                let bare = DRIVER_PREFIXES
+                    .iter()
+                    .find_map(|it| message.strip_prefix(it));
+                lines.push(printable(bare.unwrap_or(message).as_bytes()));
             });
         }
         lines

@@ -7,7 +7,7 @@ use std::{
 
 use taranis_runtime::{
     io::Disk,
-    mem::error_log::{ErrorLogReader, is_warning},
+    mem::error_log::{ErrorLogReader, is_error},
 };
 
 use crate::tools::{
@@ -30,7 +30,7 @@ pub fn save(
     epoch_ms: i64,
 ) -> Result<Option<PathBuf>, (PathBuf, io::Error)> {
     let errors = DistinctError::all_of(log);
-    if errors.iter().all(|it| is_warning(&it.text)) {
+    if !errors.iter().any(|it| is_error(&it.text)) {
         return Ok(None);
     }
     let text = text(&errors);

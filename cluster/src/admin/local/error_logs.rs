@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use taranis_runtime::mem::{
     RegionMapper,
-    error_log::{ErrorLogReader, is_warning},
+    error_log::{ErrorLogReader, is_error},
     mark_file::{MarkFileReader, layout},
 };
 use taranis_transport::{
@@ -75,7 +75,7 @@ impl ErrorLogs {
             .0
             .iter()
             .flat_map(|(_, log)| DistinctError::all_of(log));
-        entries.any(|entry| !is_warning(&entry.text))
+        entries.any(|entry| is_error(&entry.text))
     }
 
     /// Formats the distinct errors of each component, with their counts and times.

@@ -12,7 +12,7 @@ use taranis_runtime::{
     config::{Nanos, Setting},
     mem::{
         RegionMapper,
-        error_log::{ErrorLogReader, is_warning},
+        error_log::{ErrorLogReader, is_error},
         mark_file::{Kind, MarkFileReader},
     },
 };
@@ -63,7 +63,7 @@ impl Errors {
             .since
             .map(|since| Now::read().epoch_ms() - since.0 / 1_000_000);
         errors.retain(|it| Some(it.last_ms) >= since_ms && has(&it.text, self.text.as_deref()));
-        let status = u8::from(self.check && errors.iter().any(|it| !is_warning(&it.text)));
+        let status = u8::from(self.check && errors.iter().any(|it| is_error(&it.text)));
         let report = if self.json {
             json::table(&table(&errors))
         } else {

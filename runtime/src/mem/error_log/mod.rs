@@ -25,14 +25,16 @@ pub use writer::{DistinctErrorLog, ErrorLogFull, Recorded};
 /// The prefix of an entry that is only a warning, as in Aeron.
 pub const WARNING_PREFIX: &str = "WARN - ";
 
-/// Returns whether an entry of an error log has Aeron's category `WARN`, or is less. Java writes the name of an
-/// exception class before the category, and a driver's warnings and notices have prefixes of their own.
-pub fn is_warning(entry: &str) -> bool {
+/// The prefixes of a driver's warnings, and of its notices, which need no operator.
+pub const DRIVER_PREFIXES: [&str; 2] = ["WARNING: ", "NOTICE: "];
+
+/// Returns whether an entry of an error log is neither a warning nor a notice. Java writes the name of an
+/// exception class before the category.
+pub fn is_error(entry: &str) -> bool {
     let message = match entry.split_once(": ") {
         Some((class, message)) if class.starts_with("io.aeron.") => message,
         _ => entry,
     };
-    [WARNING_PREFIX, "WARNING: ", "NOTICE: "]
-        .iter()
-        .any(|it| message.starts_with(it))
+    let mut prefixes = DRIVER_PREFIXES.iter().chain([&WARNING_PREFIX]);
+    !prefixes.any(|it| message.starts_with(it))
 }

@@ -6,7 +6,7 @@ use taranis_archive::{
     codecs::{RecordingState, catalog::RecordingDescriptor},
     tool::{ArchiveTool, CleanupSummary, Finding, LoggedError},
 };
-use taranis_runtime::mem::error_log::is_warning;
+use taranis_runtime::mem::error_log::is_error;
 
 pub(super) type Entry<'a> = (RecordingState, RecordingDescriptor<'a>);
 
@@ -56,7 +56,7 @@ pub(super) fn errors(errors: &[LoggedError], are_bad: bool, now_ms: i64) -> Repo
             json!({ "count": count, "first_ms": first_ms, "last_ms": last_ms, "text": text }),
         )
     });
-    let has_error = errors.iter().any(|error| !is_warning(&error.text));
+    let has_error = errors.iter().any(|error| is_error(&error.text));
     let mut report = Report::of_each(each, are_bad && has_error);
     report.text += &format!("{} distinct errors observed.\n", errors.len());
     report

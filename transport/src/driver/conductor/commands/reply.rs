@@ -2,7 +2,9 @@
 //! conductor does all of its encoding of them here (spec 04 §2.2).
 
 use taranis_runtime::mem::{
-    broadcast::Transmitter, counters::AtomicCounter, error_log::DistinctErrorLog,
+    broadcast::Transmitter,
+    counters::AtomicCounter,
+    error_log::{DRIVER_PREFIXES, DistinctErrorLog},
 };
 
 use crate::{
@@ -168,12 +170,14 @@ impl Reply {
 
     /// Records a warning in the error log without incrementing the error counter.
     pub(crate) fn warn(&mut self, now_ms: i64, warning: &str) {
-        self.log(now_ms, 0, &format!("WARNING: {warning}\n"));
+        let [prefix, _] = DRIVER_PREFIXES;
+        self.log(now_ms, 0, &format!("{prefix}{warning}\n"));
     }
 
     /// Records a notice in the error log without incrementing the error counter.
     pub(crate) fn record_notice(&mut self, now_ms: i64, notice: &str) {
-        self.log(now_ms, 0, &format!("NOTICE: {notice}\n"));
+        let [_, prefix] = DRIVER_PREFIXES;
+        self.log(now_ms, 0, &format!("{prefix}{notice}\n"));
     }
 
     /// Logs that a receiver has rejected a publication's stream, and notifies the clients.
