@@ -248,8 +248,8 @@ fn a_flood_is_written_in_the_longest_writes_that_recovery_allows() {
 
 /// A write that passed an unfinished one would leave a gap before valid frames, which recovery takes for damage.
 #[test]
-fn a_queued_write_passes_none_that_is_short_or_interrupted() {
-    for seed in 0..24 {
+fn a_queued_write_passes_none_that_is_short_fails_or_is_interrupted() {
+    for seed in 0..96 {
         let (mut rng, mut settings) = (Rng::with_seed(seed), Settings::seeded(seed));
         (settings.disk.slow_ppm, settings.disk.slow) = (1_000_000, Delay::between(MS, 2 * MS));
         settings.disk.short_ppm = 300_000;
@@ -265,8 +265,29 @@ fn a_queued_write_passes_none_that_is_short_or_interrupted() {
             world.rec_pos(0).filter(|it| *it > end)
         });
         world.run_for(rng.u64(..4 * MS));
+        let segment = world.archive_file("0-0.rec");
+        match seed / 24 {
+            0 => {}
+            1 => world.kill_archive_after(rng.u64(..40)),
+            2 => SimAction::FailWrites(world.host, &segment).apply(&mut world.simulation),
+            _ => world.set_disk_faults(DiskFaults {
+                failed_syncs_ppm: 500_000,
+                ..DiskFaults::default()
+            }),
+        }
+        if seed >= 48 {
+            // The fault may pass between two writes.
+            world.run_for(rng.u64(..6 * MS));
+            SimAction::MendWrites(world.host).apply(&mut world.simulation);
+            world.set_disk_faults(DiskFaults::default());
+            world.run_for(rng.u64(..6 * MS));
+        }
         drop(publication);
-        world.lose_power();
+        if seed / 24 == 1 {
+            world.start_archive();
+        } else {
+            world.lose_power();
+        }
         let stop = world.stop();
         assert!(stop >= recorded, "{seed}");
         assert_eq!(

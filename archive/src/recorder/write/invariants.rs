@@ -267,6 +267,14 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "two writes overlap")]
+    fn a_queued_write_that_shares_more_than_a_page_is_caught() {
+        plant_write(|it, target| {
+            (it.positions.start, it.is_behind, target.is_synced) = (0, true, true)
+        });
+    }
+
+    #[test]
+    #[should_panic(expected = "two writes overlap")]
     fn two_writes_of_one_page_are_caught() {
         plant_write(|it, _| it.positions.start = 4_096);
     }
