@@ -14,7 +14,7 @@ use taranis_runtime::sim::checks_all_invariants;
 
 use super::{
     Catalog, Changes,
-    file::Step,
+    file::FileChange,
     index::Slot,
     layout::{ENTRY_CHECKSUM_AT, HEADER_LENGTH},
 };
@@ -71,7 +71,7 @@ impl Before {
         };
         self.frame.resize(slot.frame_length, 0);
         for step in changes.steps() {
-            let Step::Write { at, bytes, .. } = step else {
+            let FileChange::Write { at, bytes, .. } = step else {
                 return check_all(catalog);
             };
             let [to, from] = [at.saturating_sub(slot.at), slot.at.saturating_sub(*at)];

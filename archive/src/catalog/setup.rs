@@ -8,7 +8,7 @@ use std::{
 use taranis_runtime::io::Disk;
 
 use super::{
-    file::{Changes, Room, Step},
+    file::{Changes, FileChange, Room},
     index::Catalog,
     layout::{self, BadCatalog, FILE_NAME},
     recording::{ChannelDamage, Recording},
@@ -194,9 +194,9 @@ pub(crate) fn write_again(disk: &mut dyn Disk, directory: &Path) -> Result<(), C
 pub(crate) fn write(disk: &mut dyn Disk, path: &Path, changes: Changes) -> io::Result<()> {
     for step in changes.into_steps() {
         match step {
-            Step::Write { at, bytes, .. } => disk.write_at(path, at, &bytes)?,
+            FileChange::Write { at, bytes, .. } => disk.write_at(path, at, &bytes)?,
             // No edit made at startup moves entries.
-            Step::Rewrite { .. } => return Err(io::ErrorKind::Unsupported.into()),
+            FileChange::Rewrite { .. } => return Err(io::ErrorKind::Unsupported.into()),
         }
     }
     Ok(())

@@ -6,7 +6,7 @@ use taranis_transport::client::{Pending, Subscription};
 use super::{
     order::ReplicationOrder,
     session::{ImageProgress, LocalRecording, Replicating, failure},
-    steps::{Connected, Step, late},
+    steps::{Connected, ReplicationStep, late},
 };
 use crate::error::Refusal;
 
@@ -90,7 +90,7 @@ impl Connected {
             return late(0, is_late, "failed to get recording position");
         };
         self.live = Some(active(position)?);
-        self.enter(Step::Extending);
+        self.enter(ReplicationStep::Extending);
         Ok(Replicating::Worked(1))
     }
 
@@ -101,7 +101,7 @@ impl Connected {
     ) -> Result<Replicating, Refusal> {
         let image = image.ok_or_else(closed)?;
         if image.position >= live {
-            self.enter(Step::Joining {
+            self.enter(ReplicationStep::Joining {
                 is_added: false,
                 attempts_left: ATTEMPTS,
             });
@@ -124,7 +124,7 @@ impl Connected {
     ) -> Result<Replicating, Refusal> {
         let answer = self.source.answer(correlation_id)?;
         let image = local.image.ok_or_else(closed)?;
-        let Step::Joining {
+        let ReplicationStep::Joining {
             is_added,
             attempts_left,
         } = &mut self.step

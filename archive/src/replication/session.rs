@@ -7,7 +7,7 @@ use taranis_transport::client::{Aeron, Subscription};
 use super::{
     order::ReplicationOrder,
     source::Source,
-    steps::{Connected, Step},
+    steps::{Connected, ReplicationStep},
 };
 use crate::{
     catalog::{Mark, Recording},
@@ -160,19 +160,24 @@ impl ReplicationSession {
     /// Returns the catalog write that must complete before the replication's next step.
     pub(crate) fn mark(&self) -> Option<Mark> {
         match self.connected()?.step {
-            Step::DestinationPrepared(known) => Some(known),
+            ReplicationStep::DestinationPrepared(known) => Some(known),
             _ => None,
         }
     }
 
     /// Notifies the replication that its destination is in the in-memory catalog.
     pub(crate) fn destination_prepared(&mut self, copying: CopyParams, known: Mark, now: Now) {
-        self.enter(Step::DestinationPrepared(known), copying, None, now);
+        self.enter(
+            ReplicationStep::DestinationPrepared(known),
+            copying,
+            None,
+            now,
+        );
     }
 
     /// Notifies the replication that the subscription `to` now records into the destination.
     pub(crate) fn extended(&mut self, copying: CopyParams, to: i64, now: Now) {
-        self.enter(Step::Replaying, copying, Some(to), now);
+        self.enter(ReplicationStep::Replaying, copying, Some(to), now);
     }
 
     /// Runs one duty cycle.
@@ -231,7 +236,7 @@ impl ReplicationSession {
         }
     }
 
-    fn enter(&mut self, step: Step, copying: CopyParams, to: Option<i64>, now: Now) {
+    fn enter(&mut self, step: ReplicationStep, copying: CopyParams, to: Option<i64>, now: Now) {
         if let State::Connected(connected) = &mut self.state {
             connected.enter(step);
             (connected.copying, connected.subscription_id) = (Some(copying), to);

@@ -18,7 +18,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Connected {
     pub(super) source: Source,
-    pub(super) step: Step,
+    pub(super) step: ReplicationStep,
     /// The correlation id of the step's request, while its response is outstanding.
     pub(super) outstanding: Option<i64>,
     pub(super) destinations: Destinations,
@@ -34,7 +34,7 @@ pub(super) struct Connected {
 
 /// The current step of a replication.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Step {
+pub(super) enum ReplicationStep {
     /// Requesting the recording's descriptor from the source.
     Describing,
     /// Waiting for the destination to be in the catalog file, before any client learns of it.
@@ -62,7 +62,7 @@ impl Connected {
     pub(super) fn new(source: Source) -> Self {
         Self {
             source,
-            step: Step::Describing,
+            step: ReplicationStep::Describing,
             outstanding: None,
             destinations: Destinations::default(),
             copying: None,
@@ -72,7 +72,7 @@ impl Connected {
         }
     }
 
-    pub(super) fn enter(&mut self, step: Step) {
+    pub(super) fn enter(&mut self, step: ReplicationStep) {
         (self.step, self.outstanding) = (step, None);
     }
 
@@ -87,27 +87,35 @@ impl Connected {
             return self.describe(order, is_late);
         };
         match (self.step, self.outstanding) {
-            (Step::DestinationPrepared(_), _) if local.is_prepared => {
+            (ReplicationStep::DestinationPrepared(_), _) if local.is_prepared => {
                 self.enter(match order.live_destination {
-                    Some(_) => Step::Positioning,
-                    None => Step::Extending,
+                    Some(_) => ReplicationStep::Positioning,
+                    None => ReplicationStep::Extending,
                 });
                 Ok(Replicating::DestinationPrepared(copying))
             }
-            (Step::Describing | Step::DestinationPrepared(_), _) => Ok(Replicating::Worked(0)),
-            (Step::Positioning | Step::Joining { .. }, None) => self.ask_position(order, is_late),
-            (Step::Positioning, Some(id)) => self.await_position(id, is_late),
-            (Step::Extending, _) => {
+            (ReplicationStep::Describing | ReplicationStep::DestinationPrepared(_), _) => {
+                Ok(Replicating::Worked(0))
+            }
+            (ReplicationStep::Positioning | ReplicationStep::Joining { .. }, None) => {
+                self.ask_position(order, is_late)
+            }
+            (ReplicationStep::Positioning, Some(id)) => self.await_position(id, is_late),
+            (ReplicationStep::Extending, _) => {
                 let channel = order.recording_channel(copying.session_id);
                 let channel = channel.map_err(failure)?;
                 Ok(Replicating::Extend { copying, channel })
             }
-            (Step::Replaying, None) => self.ask_for_replay(order, copying, local, is_late),
-            (Step::Replaying, Some(id)) => self.await_replay(order, id, is_late),
-            (Step::AwaitingImage { session_id }, _) => self.await_image(session_id, local, is_late),
-            (Step::Replicating, _) => Ok(replicate(order, copying, local.image)),
-            (Step::CatchingUp(live), _) => self.catch_up(live, local.image),
-            (Step::Joining { .. }, Some(id)) => self.join(order, id, local, is_late),
+            (ReplicationStep::Replaying, None) => {
+                self.ask_for_replay(order, copying, local, is_late)
+            }
+            (ReplicationStep::Replaying, Some(id)) => self.await_replay(order, id, is_late),
+            (ReplicationStep::AwaitingImage { session_id }, _) => {
+                self.await_image(session_id, local, is_late)
+            }
+            (ReplicationStep::Replicating, _) => Ok(replicate(order, copying, local.image)),
+            (ReplicationStep::CatchingUp(live), _) => self.catch_up(live, local.image),
+            (ReplicationStep::Joining { .. }, Some(id)) => self.join(order, id, local, is_late),
         }
     }
 
@@ -210,7 +218,7 @@ impl Connected {
         self.replay_id = Some(id);
         // The low 32 bits of the replay's id are the session id of its stream.
         let session_id = id as i32;
-        self.enter(Step::AwaitingImage { session_id });
+        self.enter(ReplicationStep::AwaitingImage { session_id });
         Ok(Replicating::Worked(1))
     }
 
@@ -230,7 +238,10 @@ impl Connected {
             );
             return late(0, is_late, words);
         }
-        self.enter(self.live.map_or(Step::Replicating, Step::CatchingUp));
+        self.enter(
+            self.live
+                .map_or(ReplicationStep::Replicating, ReplicationStep::CatchingUp),
+        );
         Ok(Replicating::Worked(1))
     }
 }

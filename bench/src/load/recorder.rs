@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 use super::{
     intervals::{Intervals, Summary},
     schedule::nanoseconds,
-    step::{Outcome, Step, Verdict},
+    step::{Outcome, RateRun, Verdict},
 };
 use crate::{error::BenchError, measured::Trips, stopwatch::Stopwatch};
 
@@ -15,7 +15,7 @@ use crate::{error::BenchError, measured::Trips, stopwatch::Stopwatch};
 /// earlier rate is ignored, as a repeated one is. Responses may arrive in any order.
 #[non_exhaustive]
 pub struct Recorder {
-    step: Step,
+    step: RateRun,
     intervals: Intervals,
     clock: Stopwatch,
     /// The latest reading of the clock.
@@ -26,7 +26,7 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    pub(super) fn start(step: Step, intervals: Intervals, first: u64) -> Self {
+    pub(super) fn start(step: RateRun, intervals: Intervals, first: u64) -> Self {
         Self {
             step,
             intervals,
@@ -134,7 +134,7 @@ impl fmt::Debug for Recorder {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct RateResult {
-    pub(super) step: Step,
+    pub(super) step: RateRun,
     pub(super) summary: Summary,
     /// The times of the leader changes, from the start of the measurement.
     pub(super) leader_changes: Vec<u64>,

@@ -17,7 +17,7 @@ const FORMER_LEADER_NS: u64 = 250_000_000;
 /// The progress of one rate. Each method with a `record` passes it the latency of every measured
 /// message that it settles.
 #[derive(Debug)]
-pub(super) struct Step {
+pub(super) struct RateRun {
     schedule: Schedule,
     measured: Range<u64>,
     sent: u64,
@@ -70,7 +70,7 @@ pub(super) enum NoResponse {
     NoReply,
 }
 
-impl Step {
+impl RateRun {
     pub(super) fn new(schedule: Schedule) -> Self {
         Self {
             schedule,
@@ -320,7 +320,7 @@ mod tests {
         accepts: impl Fn(u64) -> bool,
         delay_ms: impl Fn(u64) -> Option<u64>,
     ) -> (String, Vec<u64>) {
-        let (mut step, mut latencies) = (Step::new(schedule), Vec::new());
+        let (mut step, mut latencies) = (RateRun::new(schedule), Vec::new());
         let mut in_flight = VecDeque::new();
         for ms in 0.. {
             while step.is_due(ms * MS) && accepts(ms) {
@@ -391,7 +391,7 @@ mod tests {
 
     #[test]
     fn a_repeated_or_unknown_response_is_ignored() {
-        let mut step = Step::new(Schedule {
+        let mut step = RateRun::new(Schedule {
             warmup_ns: 0,
             ..SCHEDULE
         });
@@ -406,7 +406,7 @@ mod tests {
     #[test]
     fn replies_in_any_order_count_once_and_rejections_are_not_lost() {
         use Outcome::{Answered, Lost, Rejected};
-        let mut step = Step::new(Schedule {
+        let mut step = RateRun::new(Schedule {
             warmup_ns: 0,
             duration_ns: 50 * MS,
             ..SCHEDULE
@@ -440,8 +440,8 @@ mod tests {
     }
 
     /// Returns a step whose leader has answered 100 messages, and has died with five more.
-    fn before_a_late_failover() -> Step {
-        let mut step = Step::new(SCHEDULE);
+    fn before_a_late_failover() -> RateRun {
+        let mut step = RateRun::new(SCHEDULE);
         for index in 0..105 {
             step.on_sent(index * 10 * MS);
             if index < 100 {
@@ -487,7 +487,7 @@ mod tests {
 
     #[test]
     fn a_rate_of_nothing_but_rejections_is_not_sustained() {
-        let mut step = Step::new(SCHEDULE);
+        let mut step = RateRun::new(SCHEDULE);
         for index in 0..110 {
             step.on_sent(index * 10 * MS);
             step.on_reply(index, Outcome::Rejected, index * 10 * MS, |_| {});
@@ -505,7 +505,7 @@ mod tests {
         use Outcome::{Answered, Lost, Rejected};
         // A message is sent every `interval_ms`, and has its reply a little after the next one is due.
         let run = |interval_ms: u64, outcome: fn(u64) -> Outcome| {
-            let mut step = Step::new(SCHEDULE);
+            let mut step = RateRun::new(SCHEDULE);
             for (index, ms) in (0..).zip((0..1_100).step_by(interval_ms as usize)) {
                 step.on_sent(ms * MS);
                 step.on_reply(index, outcome(index), (ms + 11) * MS, |_| {});
@@ -529,7 +529,7 @@ mod tests {
 
     #[test]
     fn the_achieved_rate_counts_the_responses_during_the_measurement() {
-        let mut step = Step::new(SCHEDULE);
+        let mut step = RateRun::new(SCHEDULE);
         for index in 0..60 {
             step.on_sent(index * 20 * MS);
             step.on_reply(index, Outcome::Answered, index * 20 * MS, |_| {});

@@ -9,7 +9,7 @@ use taranis_runtime::{
 };
 
 use super::{
-    RateResult, Recorder, Schedule, charts, interval_log, intervals::Intervals, step::Step,
+    RateResult, Recorder, Schedule, charts, interval_log, intervals::Intervals, step::RateRun,
 };
 use crate::{
     affinity::on_cores,
@@ -90,7 +90,7 @@ impl Sweep {
         }
         let log = (self.folder.as_ref()).map(|it| it.join(interval_log::name(rate)));
         let intervals = self.on_own_cores(|| Intervals::start(log, schedule.warmup_ns))??;
-        let step = Step::new(schedule);
+        let step = RateRun::new(schedule);
         Ok(Recorder::start(step, intervals, self.next_number))
     }
 

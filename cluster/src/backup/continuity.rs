@@ -8,7 +8,7 @@ use std::{io::ErrorKind, path::Path};
 use taranis_runtime::io::Disk;
 
 use crate::storage::{
-    file_writer::{FileWriter, Step},
+    file_writer::{FileWriter, WriteStep},
     whole_file::read_existing,
 };
 
@@ -66,7 +66,7 @@ impl Continuity {
         self.purged_by.clear();
         if std::mem::replace(&mut self.is_diverged, difference.is_some()) != self.is_diverged {
             let image = difference.map_or_else(Vec::new, |it| format!("{it}\n").into_bytes());
-            self.writer.stage([Step::Replace { image }], None);
+            self.writer.stage([WriteStep::Replace { image }], None);
         }
     }
 }

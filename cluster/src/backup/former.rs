@@ -14,7 +14,7 @@ use taranis_runtime::io::{BlockingOp, BlockingOps, Completion, Disk, Durability,
 use crate::{
     archive_ops::store::Store,
     storage::{
-        file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
+        file_writer::{AsyncFile, FileWriter, WriteFailed, WriteStep},
         recording_log::RecordingLog,
         whole_file::read_existing,
     },
@@ -31,7 +31,7 @@ pub(super) struct FormerCopies {
     /// The copies whose files are removed once the store has listed their recordings.
     expired: Vec<i64>,
     /// The writer of the latest file, and what it writes.
-    writer: Option<(FileWriter<()>, Step)>,
+    writer: Option<(FileWriter<()>, WriteStep)>,
 }
 
 #[derive(Debug)]

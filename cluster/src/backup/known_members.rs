@@ -12,7 +12,7 @@ use crate::{
     consensus::members::{Member, Members, is_endpoint},
     storage::{
         damage,
-        file_writer::{FileWriter, Step},
+        file_writer::{FileWriter, WriteStep},
         whole_file::read_existing,
     },
 };
@@ -102,7 +102,7 @@ impl KnownMembers {
             return false;
         }
         let image = encode(&members);
-        self.writer.stage([Step::Replace { image }], None);
+        self.writer.stage([WriteStep::Replace { image }], None);
         self.members = members;
         true
     }

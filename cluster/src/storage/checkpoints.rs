@@ -18,7 +18,7 @@ use taranis_runtime::{
 
 use super::{
     damage,
-    file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
+    file_writer::{AsyncFile, FileWriter, WriteFailed, WriteStep},
     whole_file,
 };
 use crate::consensus::checkpoint::{Checkpoint, NO_RANGE, series_of};
@@ -232,9 +232,9 @@ impl CheckpointFile {
             return;
         };
         if !std::mem::replace(&mut self.exists, true) {
-            writer.stage([Step::Replace { image: Vec::new() }], None);
+            writer.stage([WriteStep::Replace { image: Vec::new() }], None);
         }
-        let step = Step::Write {
+        let step = WriteStep::Write {
             at: u64::from(slot) * SLOT_LENGTH as u64,
             bytes,
             durability,

@@ -7,7 +7,7 @@ use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
 
 use super::{
     damage,
-    file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
+    file_writer::{AsyncFile, FileWriter, WriteFailed, WriteStep},
 };
 
 const FILE_NAME: &str = "known-backups.txt";
@@ -47,7 +47,7 @@ impl KnownBackupsFile {
 
     pub(crate) fn store(&mut self, text: &str) {
         let image = damage::with_line(text).into_bytes();
-        self.writer.stage([Step::Replace { image }], None);
+        self.writer.stage([WriteStep::Replace { image }], None);
     }
 }
 

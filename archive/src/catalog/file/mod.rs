@@ -27,11 +27,11 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use = "the in-memory catalog has changed, so these writes must be applied to its file"]
 pub struct Changes {
-    steps: Vec<Step>,
+    steps: Vec<FileChange>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum FileChange {
     Write {
         at: u64,
         bytes: Vec<u8>,
@@ -59,7 +59,7 @@ impl Changes {
     }
 
     fn push(&mut self, at: u64, bytes: Vec<u8>, is_optional: bool) {
-        self.steps.push(Step::Write {
+        self.steps.push(FileChange::Write {
             at,
             bytes,
             is_forced: false,
@@ -70,7 +70,7 @@ impl Changes {
     /// Marks every write to be synced to disk before it counts as complete, even at sync level 0.
     pub(super) fn forced(mut self) -> Self {
         for step in &mut self.steps {
-            if let Step::Write { is_forced, .. } = step {
+            if let FileChange::Write { is_forced, .. } = step {
                 *is_forced = true;
             }
         }
@@ -79,7 +79,7 @@ impl Changes {
 
     pub(super) fn rewrite(image: Vec<u8>) -> Self {
         Self {
-            steps: vec![Step::Rewrite { image }],
+            steps: vec![FileChange::Rewrite { image }],
         }
     }
 
@@ -104,26 +104,26 @@ impl Changes {
     pub fn apply_to(&self, file: &mut Vec<u8>) {
         for step in &self.steps {
             match step {
-                Step::Write { at, bytes, .. } => {
+                FileChange::Write { at, bytes, .. } => {
                     let at = *at as usize;
                     file.resize(file.len().max(at + bytes.len()), 0);
                     file[at..at + bytes.len()].copy_from_slice(bytes);
                 }
-                Step::Rewrite { image } => file.clone_from(image),
+                FileChange::Rewrite { image } => file.clone_from(image),
             }
         }
     }
 
     fn has_rewrite(&self) -> bool {
         let mut steps = self.steps.iter();
-        steps.any(|step| matches!(step, Step::Rewrite { .. }))
+        steps.any(|step| matches!(step, FileChange::Rewrite { .. }))
     }
 
-    pub(super) fn steps(&self) -> &[Step] {
+    pub(super) fn steps(&self) -> &[FileChange] {
         &self.steps
     }
 
-    pub(super) fn into_steps(self) -> Vec<Step> {
+    pub(super) fn into_steps(self) -> Vec<FileChange> {
         self.steps
     }
 }
@@ -156,7 +156,7 @@ pub struct CatalogFile {
     directory: PathBuf,
     file: File,
     durability: Durability,
-    queue: VecDeque<Step>,
+    queue: VecDeque<FileChange>,
     state: State,
     staged: Mark,
     done: Mark,
@@ -373,7 +373,7 @@ impl CatalogFile {
 
     fn begin(&mut self, files: &mut FileOps, blocking_ops: &mut BlockingOps) -> usize {
         self.state = match self.queue.pop_front() {
-            Some(Step::Write {
+            Some(FileChange::Write {
                 at,
                 bytes,
                 is_forced,
@@ -388,7 +388,7 @@ impl CatalogFile {
                 writing.is_optional = is_optional;
                 State::Writing(writing.staged(files))
             }
-            Some(Step::Rewrite { image }) => {
+            Some(FileChange::Rewrite { image }) => {
                 let file = self
                     .rewritten
                     .take()

@@ -12,7 +12,7 @@ use super::{
     Answer, Change, Entry, Incarnation, Roster, RosterVersion, change,
     live_log::LiveLog,
     membership::Action,
-    plan::{Facts, Step},
+    plan::{Facts, LeaderStep},
 };
 use crate::consensus::protocol::RosterInput;
 
@@ -131,8 +131,8 @@ impl Leader {
             // the leader that stays. One that has failed must not hold the other steps up.
             let first = facts.hand_over().filter(|_| !self.has_tried_to_leave);
             match first.or_else(|| facts.next_step(arrivals))? {
-                Step::Replace(next) => self.prepare(next, facts, out),
-                Step::HandOver(to) => {
+                LeaderStep::Replace(next) => self.prepare(next, facts, out),
+                LeaderStep::HandOver(to) => {
                     self.has_tried_to_leave = true;
                     self.pause(facts);
                     out.push_back(Action::HandOver { to });

@@ -22,7 +22,7 @@ pub(crate) struct Facts<'a> {
 }
 
 /// A leader's next step.
-pub(crate) enum Step {
+pub(crate) enum LeaderStep {
     /// Replace the roster. The new one has at most one voter more or less, and the old stamp.
     Replace(Roster),
     /// Transfer the leadership to this member, because the leader itself is to stop voting.
@@ -32,7 +32,7 @@ pub(crate) enum Step {
 impl Facts<'_> {
     /// Returns the next step that is possible now. `arrivals` are the nodes whose `Hello` has a
     /// member's id and endpoints, but not its incarnation.
-    pub(super) fn next_step(&self, arrivals: &[(i32, Incarnation)]) -> Option<Step> {
+    pub(super) fn next_step(&self, arrivals: &[(i32, Incarnation)]) -> Option<LeaderStep> {
         let (entries, own_id) = (&self.roster.entries, self.view.own_id);
         let silent_ns = self.view.now_ns - self.options.timeout_ns;
         let admitted = arrivals
@@ -61,7 +61,7 @@ impl Facts<'_> {
         let mut steps = admitted.chain(dropped).chain(promoted).chain(demoted);
         let next = steps.find(|next| next.has_majority(|id| self.view.is_reachable(id)));
         let is_last = || self.surplus().any(|entry| entry.id() == own_id);
-        (next.map(Step::Replace)).or_else(|| self.hand_over().filter(|_| is_last()))
+        (next.map(LeaderStep::Replace)).or_else(|| self.hand_over().filter(|_| is_last()))
     }
 
     /// Returns the roster with one entry changed. A learner that is to go is left out.
@@ -76,7 +76,7 @@ impl Facts<'_> {
     }
 
     /// Returns a transfer to the best voter that stays, if this leader is to stop voting.
-    pub(super) fn hand_over(&self) -> Option<Step> {
+    pub(super) fn hand_over(&self) -> Option<LeaderStep> {
         (self.roster.entry(self.view.own_id)).filter(|entry| entry.awaits_demotion())?;
         let staying = self.roster.entries.iter();
         let staying = staying.filter(|it| it.is_voter && it.wanted == Wanted::Voter);
@@ -84,7 +84,7 @@ impl Facts<'_> {
         let is_whole = |id| self.trailers.sender(id).is_some_and(|it| !it.is_impaired);
         let is_fit = |id| is_whole(id) && self.view.obstacles.iter().all(|it| it.0 != id);
         let best = (reports.filter(|it| is_fit(it.id))).max_by_key(|report| report.position)?;
-        Some(Step::HandOver(best.id))
+        Some(LeaderStep::HandOver(best.id))
     }
 
     /// Returns the voters that are to stop voting. There are none while a promotion is pending.

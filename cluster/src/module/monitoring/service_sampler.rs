@@ -5,7 +5,7 @@ use crate::{
     archive_ops::snapshot::REPLAY_STREAM,
     consensus::protocol::Code,
     module::services::{
-        awaited::{Step, progress_of},
+        awaited::{ServiceStep, progress_of},
         replays::positions,
     },
 };
@@ -79,7 +79,8 @@ impl ServiceSampler {
         });
         self.has_found |= scanned >= Some(0);
         let scanned = scanned.filter(|_| self.has_found);
-        let snapshots = || progress_of(Step::Snapshot, needs.aeron.counters(), needs.context);
+        let snapshots =
+            || progress_of(ServiceStep::Snapshot, needs.aeron.counters(), needs.context);
         let other_work = scanned.map(|it| it.wrapping_add(snapshots()));
         self.progress.on_work(waits.slowest.1, other_work, now_ns);
         if !is_closed {

@@ -18,7 +18,7 @@ const TIMEOUTS: i64 = 2;
 
 /// A step that the services must complete before their node continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum ServiceStep {
     Start,
     Join,
     /// Reach the log position of a snapshot.
@@ -27,7 +27,7 @@ pub(crate) enum Step {
     End,
 }
 
-impl Step {
+impl ServiceStep {
     pub(crate) const fn text(self) -> &'static str {
         match self {
             Self::Start => "start",
@@ -44,13 +44,13 @@ impl Step {
 #[derive(Debug, Default)]
 pub(crate) struct ServiceWait {
     /// The step and log position passed to `on_wait` since the last check.
-    current: Option<(Step, i64)>,
+    current: Option<(ServiceStep, i64)>,
     since: Option<WaitTimer>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct WaitTimer {
-    place: (Step, i64),
+    place: (ServiceStep, i64),
     began_ns: i64,
     next_ns: i64,
     /// The measure of progress when the last report was due.
@@ -64,12 +64,16 @@ pub(super) fn stall_timeout_ns(context: &ModuleContext) -> i64 {
 }
 
 /// Returns a number that changes while the services load or write a snapshot in this step.
-pub(crate) fn progress_of(step: Step, counters: &CountersReader, context: &ModuleContext) -> i64 {
+pub(crate) fn progress_of(
+    step: ServiceStep,
+    counters: &CountersReader,
+    context: &ModuleContext,
+) -> i64 {
     // A service in another process may not have the configured stream id.
     let streams = match step {
-        Step::Start => [Some(REPLAY_STREAM), Some(context.replay_stream_id)],
-        Step::Snapshot => [Some(SERVICE_STREAM), context.snapshot_stream_id],
-        Step::Join | Step::Reach | Step::End => return 0,
+        ServiceStep::Start => [Some(REPLAY_STREAM), Some(context.replay_stream_id)],
+        ServiceStep::Snapshot => [Some(SERVICE_STREAM), context.snapshot_stream_id],
+        ServiceStep::Join | ServiceStep::Reach | ServiceStep::End => return 0,
     };
     let readers = subscribers(counters).filter(|((_, id), _)| streams.contains(&Some(*id)));
     readers.fold(0, |sum, (_, it)| sum.saturating_add(it.value()))
@@ -77,7 +81,7 @@ pub(crate) fn progress_of(step: Step, counters: &CountersReader, context: &Modul
 
 impl ServiceWait {
     /// Notes that some services have not completed `step` at `log_position`.
-    pub(super) const fn on_wait(&mut self, step: Step, log_position: i64) {
+    pub(super) const fn on_wait(&mut self, step: ServiceStep, log_position: i64) {
         self.current = Some((step, log_position));
     }
 
@@ -87,8 +91,8 @@ impl ServiceWait {
         &mut self,
         now_ns: i64,
         stall_timeout_ns: i64,
-        progress: impl FnOnce(Step) -> i64,
-    ) -> Option<(Step, i64, i64)> {
+        progress: impl FnOnce(ServiceStep) -> i64,
+    ) -> Option<(ServiceStep, i64, i64)> {
         let Some(place) = self.current.take() else {
             self.since = None;
             return None;
@@ -127,7 +131,7 @@ mod tests {
         for second in 0..40 {
             // An election interrupts the wait for a moment.
             if second != 25 {
-                awaited.on_wait(Step::Join, 96);
+                awaited.on_wait(ServiceStep::Join, 96);
             }
             let check = awaited.check(second * SECOND_NS, 2 * SECOND_NS, |_| 0);
             warnings.extend(check.map(|(.., waited_ms)| (second, waited_ms)));
@@ -148,7 +152,7 @@ mod tests {
     fn progress_counts_only_since_the_last_report() {
         let mut awaited = ServiceWait::default();
         let reports = [(0, 0), (10, 0), (20, 64), (30, 64), (40, 128)].map(|(second, bytes)| {
-            awaited.on_wait(Step::Start, 96);
+            awaited.on_wait(ServiceStep::Start, 96);
             awaited
                 .check(second * SECOND_NS, SECOND_NS, |_| bytes)
                 .is_some()
@@ -160,7 +164,7 @@ mod tests {
     fn the_wait_restarts_at_each_new_log_position() {
         let mut awaited = ServiceWait::default();
         for log_position in 0..40 {
-            awaited.on_wait(Step::Reach, log_position);
+            awaited.on_wait(ServiceStep::Reach, log_position);
             let check = awaited.check(log_position * SECOND_NS, 2 * SECOND_NS, |_| 0);
             assert_eq!(check, None);
         }

@@ -51,7 +51,7 @@ use crate::{
     service::ServiceFailure,
 };
 use acks::Acks;
-use awaited::{ServiceWait, Step, stall_timeout_ns};
+use awaited::{ServiceStep, ServiceWait, stall_timeout_ns};
 use readers::Readers;
 use replays::{positions, read_by};
 use reports::ServiceReports;
@@ -384,9 +384,9 @@ impl Services {
         joined: Option<&str>,
     ) -> Result<bool, ModuleError> {
         let step = match joined {
-            Some(_) => Step::Join,
-            None if self.acks.have_started() => Step::End,
-            None => Step::Start,
+            Some(_) => ServiceStep::Join,
+            None if self.acks.have_started() => ServiceStep::End,
+            None => ServiceStep::Start,
         };
         let taken = self.acks.take(log_position, joined);
         let have_acked = taken.map_err(|error| self.with_first_cause(error))?;
@@ -454,7 +454,7 @@ impl Services {
     pub(super) fn have_reached(&mut self, log_position: i64) -> bool {
         let have_reached = self.acks.unreached(log_position).next().is_none();
         if !have_reached {
-            self.awaited.on_wait(Step::Reach, log_position);
+            self.awaited.on_wait(ServiceStep::Reach, log_position);
         }
         have_reached
     }
@@ -492,7 +492,7 @@ impl Services {
     ) -> Result<Option<Vec<ServiceAck>>, ModuleError> {
         let acks = self.acks.take_snapshot(log_position)?;
         if acks.is_none() {
-            self.awaited.on_wait(Step::Snapshot, log_position);
+            self.awaited.on_wait(ServiceStep::Snapshot, log_position);
         }
         Ok(acks)
     }
@@ -592,9 +592,11 @@ impl Services {
             return Ok(());
         };
         let services: Vec<i32> = match step {
-            Step::Reach => self.acks.unreached(log_position).collect(),
-            Step::Snapshot => self.acks.writing().collect(),
-            Step::Start | Step::Join | Step::End => self.acks.silent().collect(),
+            ServiceStep::Reach => self.acks.unreached(log_position).collect(),
+            ServiceStep::Snapshot => self.acks.writing().collect(),
+            ServiceStep::Start | ServiceStep::Join | ServiceStep::End => {
+                self.acks.silent().collect()
+            }
         };
         if services.is_empty() {
             return Ok(());

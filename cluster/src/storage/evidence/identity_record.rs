@@ -18,7 +18,7 @@ use crate::consensus::{
 };
 use crate::storage::{
     damage,
-    file_writer::{AsyncFile as _, FileWriter, Step},
+    file_writer::{AsyncFile as _, FileWriter, WriteStep},
     whole_file,
 };
 
@@ -149,7 +149,7 @@ impl IdentityRecord {
             let is_found = |(path, file): &(PathBuf, _)| *path == self.place.path && *file == image;
             if !self.found.as_ref().is_some_and(is_found) {
                 let writer = FileWriter::at(self.place.path.clone(), "the record");
-                (self.writer.insert(writer)).stage([Step::Replace { image }], None);
+                (self.writer.insert(writer)).stage([WriteStep::Replace { image }], None);
             }
         }
         let Some(writer) = &mut self.writer else {

@@ -43,7 +43,7 @@ pub(crate) fn write_again(disk: &mut dyn Disk, path: &Path, file: &[u8]) -> io::
 
 /// One modification of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum WriteStep {
     /// Writes bytes in place.
     Write {
         at: u64,
@@ -58,7 +58,7 @@ pub(crate) enum Step {
 
 #[derive(Debug)]
 struct Job<D> {
-    steps: VecDeque<Step>,
+    steps: VecDeque<WriteStep>,
     done: Option<D>,
 }
 
@@ -127,7 +127,7 @@ impl<D> FileWriter<D> {
 
     /// Queues a job after all others. `next_done` returns `done` once the job's last step
     /// completes.
-    pub(crate) fn stage(&mut self, steps: impl Into<VecDeque<Step>>, done: Option<D>) {
+    pub(crate) fn stage(&mut self, steps: impl Into<VecDeque<WriteStep>>, done: Option<D>) {
         self.jobs.push_back(Job {
             steps: steps.into(),
             done,
@@ -239,18 +239,18 @@ impl<D> FileWriter<D> {
         let steps = &mut self.jobs.front_mut()?.steps;
         Some(match (steps.pop_front()?, self.file) {
             (
-                Step::Write {
+                WriteStep::Write {
                     at,
                     bytes,
                     durability,
                 },
                 Some(file),
             ) => Operation::Write(Transfer::new(file, at, &bytes, durability)),
-            (step @ Step::Write { .. }, None) => {
+            (step @ WriteStep::Write { .. }, None) => {
                 steps.push_front(step);
                 Operation::Open
             }
-            (Step::Replace { image }, _) => Operation::Clear(image),
+            (WriteStep::Replace { image }, _) => Operation::Clear(image),
         })
     }
 

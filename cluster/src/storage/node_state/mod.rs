@@ -37,7 +37,7 @@ pub(crate) use self::{
     survey::{Amendment, FoundState, inspect, survey},
 };
 use super::{
-    file_writer::{FileWriter, Step, write_again},
+    file_writer::{FileWriter, WriteStep, write_again},
     record::Votes,
     whole_file,
 };
@@ -326,11 +326,11 @@ impl NodeState {
 
     /// Returns a step that writes `bytes` in place, or that creates the whole file if it is
     /// missing.
-    fn step(&mut self, at: usize, bytes: Vec<u8>, durability: Durability) -> Step {
+    fn step(&mut self, at: usize, bytes: Vec<u8>, durability: Durability) -> WriteStep {
         if let Some(sector) = &mut self.sector {
             let written = sector_with(sector, at, &bytes);
             *sector = with_sync_flag(&written, self.log_durability, self.lost);
-            return Step::Write {
+            return WriteStep::Write {
                 at: 0,
                 bytes: sector.clone(),
                 durability,
@@ -341,7 +341,7 @@ impl NodeState {
         let sector = sector_with(&image, 0, &self.format.version().to_le_bytes());
         let sector = with_sync_flag(&sector, self.log_durability, self.lost);
         image[..SECTOR].copy_from_slice(self.sector.insert(sector));
-        Step::Replace { image }
+        WriteStep::Replace { image }
     }
 }
 

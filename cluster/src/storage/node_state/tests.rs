@@ -70,9 +70,9 @@ fn a_missing_file_means_no_candidate_term_and_the_first_write_creates_it() {
         NodeState::open_at(&mut OsDisk, fresh.path(), Durability::Taken, CACHE).unwrap();
     assert_eq!(state.recovered(), None);
     let flag = state.step(OURS_AT, encode_entry(&ENTRY), Durability::Taken);
-    assert!(matches!(flag, Step::Replace { .. }), "{flag:?}");
+    assert!(matches!(flag, WriteStep::Replace { .. }), "{flag:?}");
     let promise = state.step(CANDIDATE_AT, PROMISED.encode(), Durability::Taken);
-    let Step::Write { at, bytes, .. } = promise else {
+    let WriteStep::Write { at, bytes, .. } = promise else {
         panic!("{promise:?}");
     };
     assert_eq!((at, bytes.len()), (0, 512), "one write inside one sector");

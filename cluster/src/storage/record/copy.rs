@@ -24,7 +24,7 @@ use taranis_runtime::io::{Disk, Durability};
 use super::{FILE_NAME, Record};
 use crate::{
     consensus::roster::text::{field, hex},
-    storage::{damage, error::StorageError, file_writer::Step, whole_file},
+    storage::{damage, error::StorageError, file_writer::WriteStep, whole_file},
 };
 
 const MAGIC: &str = "Taranis member record\n";
@@ -141,16 +141,16 @@ impl Slots {
     }
 
     /// Returns the step that stores an image.
-    pub(super) fn step(&mut self, image: &Image) -> Step {
+    pub(super) fn step(&mut self, image: &Image) -> WriteStep {
         if image.bytes.len() > self.slot_length {
             let mut image = image.as_slot();
             (self.slot_length, self.next) = (image.len(), 1);
             image.resize(2 * self.slot_length, 0);
-            return Step::Replace { image };
+            return WriteStep::Replace { image };
         }
         let at = (self.next * self.slot_length) as u64;
         self.next ^= 1;
-        Step::Write {
+        WriteStep::Write {
             at,
             bytes: image.bytes.clone(),
             durability: Durability::OnDisk,
@@ -161,10 +161,10 @@ impl Slots {
     pub(super) fn write(&mut self, disk: &mut dyn Disk, image: &Image) -> Result<(), StorageError> {
         let (step, path) = (self.step(image), &self.path);
         let written = match step {
-            Step::Write { at, bytes, .. } => {
+            WriteStep::Write { at, bytes, .. } => {
                 (disk.write_at(path, at, &bytes)).and_then(|()| disk.sync(path))
             }
-            Step::Replace { image } => {
+            WriteStep::Replace { image } => {
                 let new = whole_file::suffixed(path, ".new");
                 (disk.remove(&new))
                     .and_then(|()| disk.create_in_place(&new, &image, image.len() as u64))

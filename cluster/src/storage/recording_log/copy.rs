@@ -15,7 +15,7 @@ use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 use super::layout::{self, Entry, Kind};
 use crate::storage::{
     damage,
-    file_writer::{AsyncFile, FileWriter, Step, WriteFailed, write_again},
+    file_writer::{AsyncFile, FileWriter, WriteFailed, WriteStep, write_again},
     whole_file,
 };
 
@@ -55,14 +55,14 @@ impl LogCopy {
     }
 
     /// Notes a step that is queued for `recording.log`.
-    pub(super) fn apply(&mut self, step: &Step) {
+    pub(super) fn apply(&mut self, step: &WriteStep) {
         match step {
-            Step::Replace { image } => {
+            WriteStep::Replace { image } => {
                 self.image.clone_from(image);
                 self.changed.clear();
                 self.changed.push(0..image.len());
             }
-            Step::Write { at, bytes, .. } => {
+            WriteStep::Write { at, bytes, .. } => {
                 let range = *at as usize..*at as usize + bytes.len();
                 // A write beyond the end also adds the zeros before it.
                 self.changed
@@ -75,7 +75,7 @@ impl LogCopy {
 
     /// Returns the writes for the changes, from the end of the file to its header. A crash between two of
     /// them leaves the old copy, or one whose checksum is wrong.
-    fn take_writes(&mut self) -> Vec<Step> {
+    fn take_writes(&mut self) -> Vec<WriteStep> {
         self.changed.sort_by_key(|it| it.start);
         let (mut parts, mut part) = (Vec::new(), 0..0);
         for change in self.changed.drain(..) {

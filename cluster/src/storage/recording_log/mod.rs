@@ -25,7 +25,7 @@ use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 use taranis_runtime::sim::checks_all_invariants;
 
 use super::{
-    file_writer::{AsyncFile, FileWriter, Step, WriteFailed, write_again},
+    file_writer::{AsyncFile, FileWriter, WriteFailed, WriteStep, write_again},
     whole_file,
 };
 use crate::consensus::{
@@ -239,7 +239,7 @@ impl RecordingLog {
         self.stage([self.whole_file()], None);
     }
 
-    fn stage(&mut self, steps: impl Into<Vec<Step>>, done: Option<PendingWrite>) {
+    fn stage(&mut self, steps: impl Into<Vec<WriteStep>>, done: Option<PendingWrite>) {
         let steps = steps.into();
         if let Some(copy) = &mut self.copy {
             steps.iter().for_each(|step| copy.apply(step));
@@ -253,8 +253,8 @@ impl RecordingLog {
     }
 
     /// Returns a step that replaces the file with the contents in memory.
-    pub(crate) fn whole_file(&self) -> Step {
-        Step::Replace {
+    pub(crate) fn whole_file(&self) -> WriteStep {
+        WriteStep::Replace {
             image: layout::image(&self.content.entries),
         }
     }
@@ -309,7 +309,7 @@ impl RecordingLog {
     /// of existing entries, then append new entries in term order, and finally invalidate entries
     /// from the highest term down. A crash in between therefore leaves a shorter history, never a
     /// gap. Each write lies within one sector.
-    fn steps_of(&mut self, change: Change, stamp: TermMetadata) -> Vec<Step> {
+    fn steps_of(&mut self, change: Change, stamp: TermMetadata) -> Vec<WriteStep> {
         self.planned.change(change);
         let mut steps = Vec::new();
         let mut invalid = Vec::new();
@@ -343,7 +343,7 @@ impl RecordingLog {
                 // Merge closing a term and opening the next, so an election waits for one fsync,
                 // not two.
                 (
-                    Some(Step::Write {
+                    Some(WriteStep::Write {
                         at, bytes: both, ..
                     }),
                     Some(before),
@@ -403,8 +403,8 @@ fn share_a_sector(first: &Entry, second: &Entry) -> bool {
     first.at + layout::ALIGNMENT == second.at && first.at / SECTOR == second.at / SECTOR
 }
 
-fn write(durability: Durability, at: usize, bytes: Vec<u8>) -> Step {
-    Step::Write {
+fn write(durability: Durability, at: usize, bytes: Vec<u8>) -> WriteStep {
+    WriteStep::Write {
         at: at as u64,
         bytes,
         durability,
@@ -412,7 +412,7 @@ fn write(durability: Durability, at: usize, bytes: Vec<u8>) -> Step {
 }
 
 /// Marks an entry as invalid, and returns the write that stores the mark.
-fn invalidate(entry: &mut Entry, durability: Durability) -> Step {
+fn invalidate(entry: &mut Entry, durability: Durability) -> WriteStep {
     entry.is_valid = false;
     let bytes = entry.raw_type().to_le_bytes().to_vec();
     write(durability, entry.at + layout::TYPE_AT, bytes)

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     consensus::term_history::{PlannedHistory, TermHistory},
-    storage::file_writer::Step,
+    storage::file_writer::WriteStep,
 };
 
 /// The point in the log at which a snapshot is taken.
@@ -132,7 +132,7 @@ impl RecordingLog {
         self.snapshots_under_way == 0
     }
 
-    pub(super) fn steps_of_snapshot(&mut self, set: &SnapshotSet) -> Vec<Step> {
+    pub(super) fn steps_of_snapshot(&mut self, set: &SnapshotSet) -> Vec<WriteStep> {
         let term = self.planned.entry(set.at.leadership_term_id);
         let term_base_log_position = term.map_or(0, |term| term.base);
         let is_module = |part: &&Part| part.service_id == NO_SERVICE;
@@ -232,7 +232,7 @@ impl RecordingLog {
             }
         }
         steps.sort_by_key(|(service_id, _)| *service_id);
-        let steps: Vec<Step> = steps.into_iter().map(|(_, step)| step).collect();
+        let steps: Vec<WriteStep> = steps.into_iter().map(|(_, step)| step).collect();
         self.stage(steps, None);
     }
 }

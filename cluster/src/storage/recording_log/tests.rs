@@ -32,7 +32,7 @@ impl Bench {
     }
 
     /// Returns the steps of a change without applying them to the file.
-    fn steps(&mut self, change: Change) -> Vec<Step> {
+    fn steps(&mut self, change: Change) -> Vec<WriteStep> {
         self.log.steps_of(change, STAMP)
     }
 
@@ -50,15 +50,15 @@ impl Bench {
 }
 
 /// Applies a step to `file`, cutting a write off after `most` bytes.
-fn apply(file: &mut Vec<u8>, step: &Step, most: usize) {
+fn apply(file: &mut Vec<u8>, step: &WriteStep, most: usize) {
     match step {
-        Step::Write { at, bytes, .. } => {
+        WriteStep::Write { at, bytes, .. } => {
             let at = usize::try_from(*at).unwrap();
             let bytes = &bytes[..bytes.len().min(most)];
             file.resize(file.len().max(at + bytes.len()), 0);
             file[at..at + bytes.len()].copy_from_slice(bytes);
         }
-        Step::Replace { image } => file.clone_from(image),
+        WriteStep::Replace { image } => file.clone_from(image),
     }
 }
 
@@ -219,7 +219,7 @@ fn a_crash_inside_a_change_leaves_entries_of_the_old_term_history_or_of_the_new_
             let after = term_tuples(&bench.log.planned);
             let mut file = bench.file.clone();
             for step in &steps {
-                let Step::Write { at, bytes, .. } = step else {
+                let WriteStep::Write { at, bytes, .. } = step else {
                     panic!("{change:?} replaces the file");
                 };
                 // Only appends can be torn. An overwrite lies within one sector, so it is atomic.

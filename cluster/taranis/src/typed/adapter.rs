@@ -19,7 +19,7 @@ use super::{
     snapshot,
     types::{CURRENT, Root},
     upgrade::assert_follows,
-    upgrade::{Step, Steps},
+    upgrade::{Steps, VersionStep},
 };
 use crate::cluster::{
     ClientSession, CloseReason, Cluster, ClusteredService, NewLeadershipTermEvent, Query,
@@ -102,8 +102,12 @@ impl<S: Service> Typed<S> {
     pub fn then<N: Service>(self, convert: impl FnOnce(S) -> N + Send + 'static) -> Typed<N> {
         assert_follows::<S, N>();
         let declared = Some(N::upgrade().steps).filter(|it| !it.is_empty());
-        let steps =
-            declared.unwrap_or_else(|| self.current.steps.clone().and(Step::between::<S, N>()));
+        let steps = declared.unwrap_or_else(|| {
+            self.current
+                .steps
+                .clone()
+                .and(VersionStep::between::<S, N>())
+        });
         Typed::after(Some(Box::new((self, convert))), steps)
     }
 

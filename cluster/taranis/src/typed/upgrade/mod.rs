@@ -5,7 +5,7 @@ mod steps;
 
 pub(super) use self::{
     reading::Reading,
-    steps::{Step, Steps},
+    steps::{Steps, VersionStep},
 };
 use super::{
     adapter::{Earlier, Typed},
@@ -39,7 +39,7 @@ impl<S> Default for Upgrade<S> {
 #[must_use]
 pub struct Conversions<P, S> {
     state: fn(P) -> S,
-    step: Step,
+    step: VersionStep,
 }
 
 impl<P: Service, S: Service> Conversions<P, S> {
@@ -48,7 +48,7 @@ impl<P: Service, S: Service> Conversions<P, S> {
         assert_follows::<P, S>();
         Self {
             state,
-            step: Step::between::<P, S>(),
+            step: VersionStep::between::<P, S>(),
         }
     }
 

@@ -16,11 +16,12 @@ use crate::typed::{
 };
 
 /// Replaces a buffer with the converted message, and returns whether there is one.
-type Convert =
-    Box<dyn Fn(&Step, &[u8], Coding, &mut Vec<u8>) -> Result<bool, CodecError> + Send + Sync>;
+type Convert = Box<
+    dyn Fn(&VersionStep, &[u8], Coding, &mut Vec<u8>) -> Result<bool, CodecError> + Send + Sync,
+>;
 
 /// The way from one version's types to the next.
-pub(in crate::typed) struct Step {
+pub(in crate::typed) struct VersionStep {
     pub(in crate::typed) earlier: Types,
     /// What the clients of the earlier types declare.
     pub(in crate::typed) declared: u16,
@@ -32,7 +33,7 @@ pub(in crate::typed) struct Step {
 
 /// The steps up to one version, the oldest first.
 #[derive(Clone, Default)]
-pub(in crate::typed) struct Steps(Vec<Arc<Step>>);
+pub(in crate::typed) struct Steps(Vec<Arc<VersionStep>>);
 
 const fn exchange_of(root: Root) -> Exchange {
     match root {
@@ -42,7 +43,7 @@ const fn exchange_of(root: Root) -> Exchange {
     }
 }
 
-impl Step {
+impl VersionStep {
     pub(in crate::typed) fn between<P: Service, S: Service>() -> Self {
         Self {
             earlier: Types::of::<P>(),
@@ -96,7 +97,7 @@ impl Step {
 }
 
 impl Steps {
-    pub(in crate::typed) fn and(mut self, mut step: Step) -> Self {
+    pub(in crate::typed) fn and(mut self, mut step: VersionStep) -> Self {
         step.earlier = self.dated(step.earlier);
         self.0.push(Arc::new(step));
         self
@@ -107,12 +108,12 @@ impl Steps {
     }
 
     /// Returns the steps between a client of the version `declared` and the last version.
-    fn after(&self, declared: u16) -> impl DoubleEndedIterator<Item = &Step> {
+    fn after(&self, declared: u16) -> impl DoubleEndedIterator<Item = &VersionStep> {
         (self.0.iter().map(|it| &**it)).filter(move |it| it.later.version > declared)
     }
 
     /// Returns the step to the types that have this version.
-    pub(in crate::typed) fn to(&self, types_version: u16) -> Option<&Step> {
+    pub(in crate::typed) fn to(&self, types_version: u16) -> Option<&VersionStep> {
         self.after(0).find(|it| it.later.version == types_version)
     }
 

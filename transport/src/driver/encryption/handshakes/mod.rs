@@ -33,7 +33,7 @@ use cookies::Cookies;
 use initiations::{Demand, Due, Initiations, Purpose};
 use quotas::{Claim, Class, SourceLimits};
 use responses::Responses;
-use worker::{Answer, Lane, Session, Step, Task, WorkerQueues};
+use worker::{Answer, HandshakeStep, Lane, Session, Task, WorkerQueues};
 
 /// The maximum number of the worker's answers that one duty cycle takes.
 const ANSWERS_PER_CYCLE: usize = 16;
@@ -447,19 +447,19 @@ impl Handshakes {
         shared: &mut Shared,
         net: &mut NetOut,
         (index, source): (Index, SocketAddr),
-        step: Step,
+        step: HandshakeStep,
     ) {
         let now_ns = shared.now_ns;
         match step {
-            Step::Initiated(noise, first) => {
+            HandshakeStep::Initiated(noise, first) => {
                 self.initiations.on_first(index, noise, &first, now_ns)
             }
-            Step::Responded(noise, second) => {
+            HandshakeStep::Responded(noise, second) => {
                 if let Some((route, answer)) = self.responses.on_second(index, noise, &second) {
                     post(net, route, answer);
                 }
             }
-            Step::Finished(session, remote, third) => {
+            HandshakeStep::Finished(session, remote, third) => {
                 let Some(route) = self.initiations.computing(index) else {
                     return;
                 };
@@ -477,7 +477,7 @@ impl Handshakes {
                     None => self.initiations.on_refused(index, now_ns),
                 }
             }
-            Step::Accepted(session, third) => {
+            HandshakeStep::Accepted(session, third) => {
                 let Some((route, remote)) = self.responses.computing(index) else {
                     return;
                 };
@@ -496,12 +496,12 @@ impl Handshakes {
                     None => self.responses.on_refused(index),
                 }
             }
-            Step::NeedsCertificates => {
+            HandshakeStep::NeedsCertificates => {
                 if let Some((route, demand)) = self.initiations.sign(index) {
                     self.request_first(shared, route, index, Form::Signed, demand);
                 }
             }
-            Step::Forged(noise) => {
+            HandshakeStep::Forged(noise) => {
                 shared.reporter.counters.forged.fetch_add(1);
                 if self.responses.computing(index).is_some() {
                     self.responses.on_forged(index, noise);
@@ -509,7 +509,7 @@ impl Handshakes {
                     self.initiations.on_forged(index, noise);
                 }
             }
-            Step::Failed => {
+            HandshakeStep::Failed => {
                 shared.reporter.counters.forged.fetch_add(1);
                 self.initiations.on_refused(index, now_ns);
                 self.responses.on_refused(index);

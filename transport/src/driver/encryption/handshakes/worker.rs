@@ -50,7 +50,7 @@ pub(crate) struct Session {
 }
 
 /// The result of a [`Task`], with the message to send.
-pub(crate) enum Step {
+pub(crate) enum HandshakeStep {
     Initiated(Noise, Vec<u8>),
     Responded(Noise, Vec<u8>),
     /// It includes the responder's index.
@@ -66,7 +66,7 @@ pub(crate) enum Step {
 /// A message from the worker to another agent.
 pub(crate) enum Answer {
     /// The result of a task, with the index and the source address that it was submitted with.
-    Step((Index, SocketAddr), Step),
+    Step((Index, SocketAddr), HandshakeStep),
     NewTrust(Trust),
     /// A peer has shown a valid certificate. This precedes the result of its handshake.
     Certified([u8; KEY], Identity),
@@ -215,7 +215,7 @@ impl KeyWorker {
         }
     }
 
-    fn compute(&mut self, index: Index, task: Task) -> Option<Step> {
+    fn compute(&mut self, index: Index, task: Task) -> Option<HandshakeStep> {
         let uses_certificates = self.files.uses_certificates();
         Some(match task {
             Task::Initiate(form, side, member) => {
@@ -223,7 +223,7 @@ impl KeyWorker {
                 let payload = wire::first_payload(index, side, member);
                 let first =
                     noise.write(&[&payload, &Certificate::NONE.0[..form.extra()]].concat())?;
-                Step::Initiated(noise, first)
+                HandshakeStep::Initiated(noise, first)
             }
             Task::Respond(form, first) => {
                 let mut noise = self.start(false)?;
@@ -234,20 +234,22 @@ impl KeyWorker {
                     self.certificate(form),
                 ];
                 let second = noise.write(&payload.concat())?;
-                Step::Responded(noise, second)
+                HandshakeStep::Responded(noise, second)
             }
             Task::Finish(mut noise, form, second) => match noise.read(&second).as_deref() {
-                Some([_, _, _, 1]) if uses_certificates => Step::NeedsCertificates,
+                Some([_, _, _, 1]) if uses_certificates => HandshakeStep::NeedsCertificates,
                 Some([low, middle, high, _, certificate @ ..]) => {
                     let third = noise.write(self.certificate(form))?;
                     let remote = Index([*low, *middle, *high]);
-                    Step::Finished(self.session(noise, certificate)?, remote, third)
+                    HandshakeStep::Finished(self.session(noise, certificate)?, remote, third)
                 }
-                _ => Step::Forged(noise),
+                _ => HandshakeStep::Forged(noise),
             },
             Task::Accept(mut noise, third) => match noise.read(&third) {
-                Some(certificate) => Step::Accepted(self.session(noise, &certificate)?, third),
-                None => Step::Forged(noise),
+                Some(certificate) => {
+                    HandshakeStep::Accepted(self.session(noise, &certificate)?, third)
+                }
+                None => HandshakeStep::Forged(noise),
             },
         })
     }
@@ -261,7 +263,9 @@ impl KeyWorker {
         let Some(job) = self.waiting.pop() else {
             return false;
         };
-        let step = self.compute(job.index, job.task).unwrap_or(Step::Failed);
+        let step = self
+            .compute(job.index, job.task)
+            .unwrap_or(HandshakeStep::Failed);
         // The send fails only if the other agent has stopped.
         let _ = self.agents[job.agent].send(Answer::Step((job.index, job.source), step));
         true
