@@ -212,6 +212,13 @@ impl Deployment {
         let mut revoked = Vec::new();
         for path in self.files(TRUSTED)? {
             let trust = keys::read_trust(&path)?;
+            if trust.listed().iter().all(|it| keys.contains(it)) {
+                return Err(refused(format!(
+                    "{} would admit nobody, and a running driver would keep its former contents. Run \
+                     `taranis keys adopt`, and repeat this command",
+                    quoted(&path)
+                )));
+            }
             let lines = keys
                 .iter()
                 .filter_map(|it| Some((it, trust.missing_revocation(it)?)));
