@@ -246,10 +246,10 @@ fn a_flood_is_written_in_the_longest_writes_that_recovery_allows() {
     }
 }
 
-/// A write that passed an unfinished one would leave a gap before valid frames, which recovery takes for damage.
-#[test]
-fn a_queued_write_passes_none_that_is_short_fails_or_is_interrupted() {
-    for seed in 0..96 {
+/// Floods a slow disk that makes short writes, and lets `interrupt` end that. A write that passed an unfinished one
+/// would leave a gap before valid frames, which recovery takes for damage.
+fn interrupt_queued_writes(mut interrupt: impl FnMut(&mut World, &mut Rng)) {
+    for seed in 0..24 {
         let (mut rng, mut settings) = (Rng::with_seed(seed), Settings::seeded(seed));
         (settings.disk.slow_ppm, settings.disk.slow) = (1_000_000, Delay::between(MS, 2 * MS));
         settings.disk.short_ppm = 300_000;
@@ -265,29 +265,8 @@ fn a_queued_write_passes_none_that_is_short_fails_or_is_interrupted() {
             world.rec_pos(0).filter(|it| *it > end)
         });
         world.run_for(rng.u64(..4 * MS));
-        let segment = world.archive_file("0-0.rec");
-        match seed / 24 {
-            0 => {}
-            1 => world.kill_archive_after(rng.u64(..40)),
-            2 => SimAction::FailWrites(world.host, &segment).apply(&mut world.simulation),
-            _ => world.set_disk_faults(DiskFaults {
-                failed_syncs_ppm: 500_000,
-                ..DiskFaults::default()
-            }),
-        }
-        if seed >= 48 {
-            // The fault may pass between two writes.
-            world.run_for(rng.u64(..6 * MS));
-            SimAction::MendWrites(world.host).apply(&mut world.simulation);
-            world.set_disk_faults(DiskFaults::default());
-            world.run_for(rng.u64(..6 * MS));
-        }
         drop(publication);
-        if seed / 24 == 1 {
-            world.start_archive();
-        } else {
-            world.lose_power();
-        }
+        interrupt(&mut world, &mut rng);
         let stop = world.stop();
         assert!(stop >= recorded, "{seed}");
         assert_eq!(
@@ -295,6 +274,46 @@ fn a_queued_write_passes_none_that_is_short_fails_or_is_interrupted() {
             (0, Ok(())),
             "{seed}"
         );
+    }
+}
+
+#[test]
+fn a_queued_write_passes_none_that_is_short_or_interrupted() {
+    interrupt_queued_writes(|world, _| world.lose_power());
+    interrupt_queued_writes(|world, rng| {
+        world.kill_archive_after(rng.u64(..40));
+        world.start_archive();
+    });
+}
+
+/// Each fault passes at once, so the write behind the failed one would succeed.
+#[test]
+fn a_queued_write_passes_none_that_has_failed() {
+    for is_sync in [false, true] {
+        let mut failures = 0;
+        interrupt_queued_writes(|world, _| {
+            let segment = world.archive_file("0-0.rec");
+            match is_sync {
+                true => world.set_disk_faults(DiskFaults {
+                    failed_syncs_ppm: 1_000_000,
+                    ..DiskFaults::default()
+                }),
+                false => SimAction::FailWrites(world.host, &segment).apply(&mut world.simulation),
+            }
+            world.simulation.run_for(MS / 2);
+            world.set_disk_faults(DiskFaults::default());
+            SimAction::MendWrites(world.host).apply(&mut world.simulation);
+            world.simulation.run_for(20 * MS);
+            // A sync of the catalog may fail too, which stops the archive.
+            let faults = world.simulation.take_faults();
+            assert!(
+                faults.iter().all(|it| it.1.contains("archive.catalog")),
+                "{faults:?}"
+            );
+            failures += usize::from(faults.is_empty() && world.rec_pos(0).is_none());
+            world.lose_power();
+        });
+        assert!(failures >= 3, "{failures} with {is_sync}");
     }
 }
 
