@@ -108,7 +108,8 @@ impl LastRun {
             Err(error) if error.kind() == io::ErrorKind::NotFound || is_damage(&error) => None,
             Err(error) => return Err(at(&path)(error)),
         };
-        let run = found.and_then(|(run, its_ms)| (marked_ms <= Some(its_ms)).then_some(run));
+        let run =
+            found.and_then(|(run, its_ms)| marked_ms.is_none_or(|ms| ms <= its_ms).then_some(run));
         let is_stored = run.is_some_and(|it| overwrite(disk, &path, &it.encode(start_ms)).is_ok());
         if !is_stored {
             remove_durably(disk, &path).map_err(at(&path))?;

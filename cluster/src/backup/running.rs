@@ -462,7 +462,11 @@ impl Backup {
         }
         let newest = self.copied.as_ref().map(|copied| copied.at.log_position);
         let named = self.stored.log().snapshot().map(|it| it.log_position);
-        let offer = offer.filter(|it| Some(it.at.log_position) > newest.max(named));
+        let offer = offer.filter(|it| {
+            newest
+                .max(named)
+                .is_none_or(|known| it.at.log_position > known)
+        });
         self.has_put_off_snapshot = offer.is_some() && self.live.is_none() && !may_begin_anew;
         match offer {
             Some(offer) if self.live.is_some() => {

@@ -60,7 +60,8 @@ impl CheckedEnd {
     /// damage hides a recording's end.
     pub(crate) fn is_doubtful(&self, recording: &Recording) -> bool {
         let stop = recording.stop.map(|it| it.position);
-        self.gaps.is_end_hidden || self.is_rest_suspect && Some(self.certain_end) < stop
+        self.gaps.is_end_hidden
+            || self.is_rest_suspect && stop.is_some_and(|stop| self.certain_end < stop)
     }
 
     /// Completes the recording's checksum files. Call this before its data is cut. Returns the position
@@ -126,7 +127,11 @@ impl Findings<'_> {
             is_cached: self.evidence.is_of_this_boot(),
             durability: self.writes.of(recording).durability,
             has_later_checksum,
-            lacks_last_file: last.is_some_and(|it| self.files.file_length(id, it) < Some(length)),
+            lacks_last_file: last.is_some_and(|it| {
+                self.files
+                    .file_length(id, it)
+                    .is_none_or(|found| found < length)
+            }),
         }))
     }
 

@@ -294,7 +294,7 @@ impl PersistentSubscription {
             Phase::Replaying(replay) => (
                 replay.image(),
                 live.map(|live| live.position())
-                    .filter(|at| Some(*at) > self.position),
+                    .filter(|at| self.position.is_none_or(|read| *at > read)),
             ),
             _ => return Ok(0),
         };
@@ -351,7 +351,9 @@ impl PersistentSubscription {
         }
         match self.trail.awaited() {
             // The replay may also have passed that position in padding.
-            Some(at) if differs || Some(at) < self.position => Err(self.fail_as_rewritten(at)),
+            Some(at) if differs || self.position.is_some_and(|read| at < read) => {
+                Err(self.fail_as_rewritten(at))
+            }
             _ => Ok(taken),
         }
     }

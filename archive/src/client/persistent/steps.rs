@@ -103,7 +103,11 @@ impl PersistentSubscription {
         let Some(resumption) = &self.resumption else {
             return Ok(taken);
         };
-        let why = if differs || self.position >= Some(resumption.cursor.position()) {
+        let why = if differs
+            || self
+                .position
+                .is_some_and(|read| read >= resumption.cursor.position())
+        {
             "it has other messages before that"
         } else if now.mono_ns > self.deadline_ns {
             "it does not reach that far"

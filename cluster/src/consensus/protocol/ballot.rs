@@ -272,7 +272,7 @@ fn breaks_tie(ballot: &CandidateBallot, turn: &StepContext<'_>) -> bool {
     };
     let is_lost_leader = |at: usize| {
         let member = &common.members[at];
-        let is_silent = member.leads.is_some() && member.heard_ns <= Some(since_ns);
+        let is_silent = member.leads.is_some() && member.heard_ns.is_none_or(|ns| ns <= since_ns);
         is_silent || [common.gracefully_closed_leader, common.abdicated].contains(&Some(at))
     };
     let is_no_obstacle = |at: usize| match vote_of(at) {

@@ -109,7 +109,10 @@ fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
         || !turn.common.votes(turn.common.own)
         || !turn.may_elect(turn.common.own, turn.rank())
         || !turn.may_try()
-        || turn.common.yields_until_ns > Some(turn.now())
+        || turn
+            .common
+            .yields_until_ns
+            .is_some_and(|ns| ns > turn.now())
     {
         return None;
     }
@@ -128,7 +131,9 @@ fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
     let not_better = |member: usize| {
         (turn.common.evidence_at_stamp(member))
             .filter(|evidence| is_current(turn, member, evidence.at_ns))
-            .is_some_and(|evidence| evidence.rank() <= own && Some(evidence.at_ns) >= since_ns)
+            .is_some_and(|evidence| {
+                evidence.rank() <= own && since_ns.is_none_or(|ns| evidence.at_ns >= ns)
+            })
     };
     let count = 1 + turn
         .common

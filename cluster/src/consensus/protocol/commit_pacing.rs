@@ -80,7 +80,7 @@ impl CommitPacing {
     /// begins a quarter of the interval early, so that steady traffic comes before the deadline.
     pub(crate) fn goes_with_log(self, leading: &Leading, now_ns: i64) -> bool {
         let wait_ns = self.gap_ns.max(self.hold_ns - self.hold_ns / 4);
-        leading.held.is_some() && leading.committed_ns <= Some(now_ns - wait_ns)
+        leading.held.is_some() && leading.committed_ns.is_none_or(|ns| ns <= now_ns - wait_ns)
     }
 }
 

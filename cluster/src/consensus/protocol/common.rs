@@ -476,7 +476,9 @@ impl Common {
 
     /// Returns whether the member at this index has said that it is behind with its work.
     pub(crate) fn is_late(&self, member: usize, now_ns: i64) -> bool {
-        self.members[member].late_until_ns > Some(now_ns)
+        self.members[member]
+            .late_until_ns
+            .is_some_and(|ns| ns > now_ns)
     }
 
     pub(crate) fn others(&self) -> impl Iterator<Item = usize> + use<> {

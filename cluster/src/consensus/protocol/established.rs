@@ -100,7 +100,11 @@ impl StepContext<'_> {
     /// from any leader. Always true under Aeron's rules, and for one timeout after the election.
     fn is_acknowledged(&self) -> bool {
         let since_ns = self.now() - self.facts.settings.leader_heartbeat_timeout_ns;
-        let reports = |member: usize| self.common.members[member].reported_ns > Some(since_ns);
+        let reports = |member: usize| {
+            self.common.members[member]
+                .reported_ns
+                .is_some_and(|ns| ns > since_ns)
+        };
         let reporting = self.common.other_voters().filter(|&at| reports(at));
         !self.rules().is_strict_or_mixed()
             || self.common.since_ns > since_ns

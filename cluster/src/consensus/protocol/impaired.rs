@@ -178,7 +178,10 @@ impl StepContext<'_> {
         let has_missing_data = (impaired.missing_data).is_none_or(|position| {
             position <= rank.position && !self.is_quorum_empty(candidate, rank)
         });
-        is_best && self.rank() <= rank && impaired.least_rank <= Some(rank) && has_missing_data
+        is_best
+            && self.rank() <= rank
+            && impaired.least_rank.is_none_or(|least| least <= rank)
+            && has_missing_data
     }
 
     /// Returns whether a quorum of the voters has no log. It may have committed entries that no other
@@ -239,7 +242,8 @@ impl StepContext<'_> {
         let due_ns = impaired.start_ns + self.facts.settings.startup_canvass_timeout_ns;
         let since_ns = self.now() - self.facts.settings.leader_heartbeat_timeout_ns;
         let mut members = self.common.members.iter();
-        let is_led = members.any(|it| it.leads.is_some() && it.heard_ns > Some(since_ns));
+        let is_led =
+            members.any(|it| it.leads.is_some() && it.heard_ns.is_some_and(|ns| ns > since_ns));
         let votes = self.common.votes(self.common.own);
         if impaired.is_reported || is_led || !votes || self.now() < due_ns {
             return;

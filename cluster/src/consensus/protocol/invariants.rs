@@ -74,7 +74,7 @@ impl Common {
             "P: the candidate term fell",
         );
         check(
-            self.voted_term <= Some(self.promise),
+            self.voted_term.is_none_or(|term| term <= self.promise),
             "P: a vote is not covered by the promise",
         );
         check(after.commit >= before.commit, "the commit position fell");
@@ -100,7 +100,9 @@ impl Common {
         );
         let leading = state.leading().map(|it| it.term);
         check(
-            leading.or_else(|| state.following().map(|it| it.term)) <= Some(self.promise),
+            leading
+                .or_else(|| state.following().map(|it| it.term))
+                .is_none_or(|term| term <= self.promise),
             "P: the node takes part in a term that it has not promised",
         );
         if let State::Closed(Closed::Leader(leading)) = state {

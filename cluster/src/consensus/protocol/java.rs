@@ -49,7 +49,8 @@ impl StepContext<'_> {
         let common = &*self.common;
         let has_led = |at: usize| {
             let member = &common.members[at];
-            member.leads.is_some_and(|led| led < term) && member.heard_ns > Some(common.since_ns)
+            member.leads.is_some_and(|led| led < term)
+                && member.heard_ns.is_some_and(|ns| ns > common.since_ns)
         };
         let is_java_voter = |at: usize| {
             let member = &common.members[at];

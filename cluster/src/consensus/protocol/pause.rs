@@ -24,14 +24,16 @@ impl Common {
 /// Returns whether this established leader's quorum has timed out if its own pauses are counted.
 pub(crate) fn is_unconfirmed(state: &State, turn: &StepContext<'_>) -> bool {
     let common = &*turn.common;
-    let has_paused = common.resumed_ns >= Some(common.since_ns);
+    let has_paused = common.resumed_ns.is_some_and(|ns| ns >= common.since_ns);
     if !has_paused || state.code() != Code::Closed || !turn.rules().is_strict_or_mixed() {
         return false;
     }
     let since_ns = turn.now() - turn.facts.settings.leader_heartbeat_timeout_ns;
     let reporting = common.other_voters().filter(|&index| {
         let member = &common.members[index];
-        member.reported_ns > Some(since_ns + member.paused_since_report_ns)
+        member
+            .reported_ns
+            .is_some_and(|ns| ns > since_ns + member.paused_since_report_ns)
     });
     reporting.count() + 1 < turn.needed()
 }
@@ -41,7 +43,11 @@ pub(crate) fn is_unconfirmed(state: &State, turn: &StepContext<'_>) -> bool {
 /// member can then join only through an election.
 pub(crate) fn reject_joining_member(state: State, turn: &mut StepContext<'_>) -> State {
     let wait_ns = CONFIRMATION_INTERVALS * turn.facts.settings.leader_heartbeat_interval_ns;
-    if turn.common.resumed_ns > Some(turn.now() - wait_ns) {
+    if turn
+        .common
+        .resumed_ns
+        .is_some_and(|ns| ns > turn.now() - wait_ns)
+    {
         return state;
     }
     turn.enter_init(Code::Closed, Reason::InactiveQuorum)

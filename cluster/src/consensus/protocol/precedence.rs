@@ -39,7 +39,10 @@ fn delay_by_rank(turn: &StepContext<'_>) -> i64 {
         // The first half of a slot is left for the previous member's vote request to arrive.
         let end = first + place * slot;
         // If a request takes longer than that, the slots would split every ballot in the same way.
-        let has_lost = turn.common.refused_term > Some(turn.common.leadership_term_id);
+        let has_lost = turn
+            .common
+            .refused_term
+            .is_some_and(|term| term > turn.common.leadership_term_id);
         let latest = if has_lost { end + half } else { end };
         uniform(turn.facts.random, end - slot / 2, latest)
     } else if others().all(is_known) {

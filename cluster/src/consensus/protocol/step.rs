@@ -72,7 +72,7 @@ impl StepContext<'_> {
         if term <= known.saturating_add(GAP_MAX) {
             return false;
         }
-        if common.unreached_reported < Some(term) {
+        if common.unreached_reported.is_none_or(|last| last < term) {
             common.unreached_reported = Some(term);
             self.out
                 .push(Effect::Report(Report::OutOfReach { term, known }));

@@ -94,7 +94,7 @@ impl Gossip {
     /// Sends a `Hello` to the permanent contacts while this node knows no leader.
     pub(super) fn greet(&mut self, view: &View, options: &Options, out: &mut VecDeque<Action>) {
         let due_ns = |at_ns: i64| at_ns + options.status_interval_ns;
-        if view.role != Role::Seeking || self.hello_ns.map(due_ns) > Some(view.now_ns) {
+        if view.role != Role::Seeking || self.hello_ns.is_some_and(|ns| due_ns(ns) > view.now_ns) {
             return;
         }
         self.hello_ns = Some(view.now_ns);
@@ -125,7 +125,10 @@ impl Gossip {
                 stamp != roster.stamp || is_settled && !was_settled && !link.contact.is_member
             });
             let sent_ns = link.sent.map(|(.., at_ns)| at_ns);
-            let lags = trailers.sender(id).and_then(|it| it.stamp) < Some(roster.stamp);
+            let lags = trailers
+                .sender(id)
+                .and_then(|it| it.stamp)
+                .is_none_or(|stamp| stamp < roster.stamp);
             let needs_it = match view.role {
                 _ if !link.contact.is_member => is_new,
                 // Followers do not hear each other, so they answer only what they have just heard.
@@ -134,7 +137,8 @@ impl Gossip {
                 // A silent member may have lost its files, and with them the others' addresses.
                 Role::Seeking | Role::Leading(_) => lags || trailers.is_silent(id, silent_ns),
             };
-            let is_due = is_new || sent_ns <= Some(view.now_ns - options.status_interval_ns);
+            let is_due =
+                is_new || sent_ns.is_none_or(|ns| ns <= view.now_ns - options.status_interval_ns);
             if (needs_it || link.is_owed) && is_due {
                 (link.is_owed, link.sent) = (false, Some((roster.stamp, is_settled, view.now_ns)));
                 out.push_back(Action::SendRoster { to: id, is_settled });

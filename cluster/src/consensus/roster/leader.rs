@@ -64,7 +64,7 @@ impl Leader {
     /// Asserts that the next roster is a neighbour of `roster`, which is in force (K 8).
     pub(super) fn check_invariants(&self, roster: &Roster, own_id: i32) {
         assert!(
-            self.settled <= Some(roster.stamp),
+            self.settled.is_none_or(|stamp| stamp <= roster.stamp),
             "a roster is settled before it is stored"
         );
         let Some((next, _)) = &self.preparing else {

@@ -219,7 +219,8 @@ impl Membership {
         let is_recent = now_ns < self.since_ns + self.options.election_timeout_ns;
         let is_changing = |roster: &Roster| {
             let is_active = |it: &Leader| it.is_preparing() || is_recent && !it.is_settled(roster);
-            leads > Some(roster.stamp.term) || self.leader.as_ref().is_some_and(is_active)
+            leads.is_some_and(|term| term > roster.stamp.term)
+                || self.leader.as_ref().is_some_and(is_active)
         };
         self.is_storing || self.offered.is_some() || self.stored.roster().is_some_and(is_changing)
     }
@@ -272,8 +273,8 @@ impl Membership {
             _ if id == self.options.own.id => return,
             Standing::Known(roster) => {
                 let entry = roster.entry(id);
-                let is_owed =
-                    sender.stamp < Some(roster.stamp) || entry.is_none() && self.leader.is_some();
+                let is_owed = sender.stamp.is_none_or(|stamp| stamp < roster.stamp)
+                    || entry.is_none() && self.leader.is_some();
                 self.gossip
                     .on_hello(member, is_owed, view.now_ns + self.options.timeout_ns);
                 (

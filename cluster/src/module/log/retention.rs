@@ -201,7 +201,7 @@ impl LogRetention {
             let is_behind = |id| {
                 let reported = election.common().evidence_of(id);
                 let position = reported.map_or(0, |it| it.rank().position);
-                election.is_heard(id, now_ns) && Some(position) < snapshot
+                election.is_heard(id, now_ns) && snapshot.is_some_and(|at| position < at)
             };
             let mut others = needs.members.others();
             self.lookup = others.any(|it| is_behind(it.id)).then(Request::default);

@@ -51,7 +51,7 @@ struct Fetched {
 
 impl LogRepair {
     pub(super) fn hears_leader(&self, now_ns: i64) -> bool {
-        self.leader_ns > Some(now_ns - STALL_NS)
+        self.leader_ns.is_some_and(|ns| ns > now_ns - STALL_NS)
     }
 
     pub(super) fn on_election(&mut self) {

@@ -316,8 +316,9 @@ impl Component for Repair {
         }
         // A snapshot at or after this position would make the damage irrelevant.
         let damage_end = self.unreadable.last().map(|it| it.end);
-        let is_blocked =
-            lacks_state || damage_end > Some(needs.log.applied()) && !needs.election.is_closed();
+        let is_blocked = lacks_state
+            || damage_end.is_some_and(|end| end > needs.log.applied())
+                && !needs.election.is_closed();
         let needed = damage_end.max(lacks_state.then_some(needs.election.common().log_start));
         let is_restored = self.snapshot.poll(needed, is_blocked, needs)?;
         // Under a leader, the member may learn that the damaged range was never committed.

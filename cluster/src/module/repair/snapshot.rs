@@ -72,7 +72,7 @@ impl SnapshotRepair {
 
     /// Returns whether a member has recently offered a snapshot that would help.
     pub(super) fn has_offer(&self, now_ns: i64) -> bool {
-        self.offered_ns > Some(now_ns - 2 * STALL_NS)
+        self.offered_ns.is_some_and(|ns| ns > now_ns - 2 * STALL_NS)
     }
 
     /// Invalidates the snapshot to which a damaged recording belongs, if there is one.

@@ -283,7 +283,8 @@ impl TailCheck {
             Some(base).filter(|_| !own.has_same_entry_at(base + EVENT_LENGTH, &answer.bytes))
         } else {
             let end = own.misframed_end(&answer.bytes);
-            (end >= Some(needs.election.append().position())).then_some(position)
+            end.is_some_and(|end| end >= needs.election.append().position())
+                .then_some(position)
         };
         let cut = cut.filter(|it| *it >= needs.log.applied());
         if cut.is_some() && !self.is_expendable(answer, needs) {

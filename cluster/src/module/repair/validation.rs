@@ -84,7 +84,7 @@ impl Validation {
         match needs.archive.describe(request, part.recording_id) {
             Ok(Poll::Pending) => return false,
             Ok(Poll::Ready(Some(it)))
-                if it.stop_position < 0 || Some(it.stop_position) >= part.end =>
+                if it.stop_position < 0 || part.end.is_none_or(|end| it.stop_position >= end) =>
             {
                 set.parts.pop();
             }

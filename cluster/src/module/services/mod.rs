@@ -305,7 +305,11 @@ impl Services {
     /// the end of a term buffer and at another service's uncommitted claim.
     fn is_drained(&mut self) -> bool {
         let mut images = self.subscription.images().iter();
-        images.all(|image| image.publisher_position() <= Some(image.position()))
+        images.all(|image| {
+            image
+                .publisher_position()
+                .is_none_or(|end| end <= image.position())
+        })
     }
 
     /// Checks how far services have read the log, if a timer event or a service message is waiting

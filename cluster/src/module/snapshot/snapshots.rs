@@ -231,7 +231,10 @@ impl Snapshots {
             return;
         };
         let is_ready = needs.election.is_closed()
-            && needs.services.least_position(needs.log.applied()) >= Some(abandoned)
+            && needs
+                .services
+                .least_position(needs.log.applied())
+                .is_some_and(|least| least >= abandoned)
             && !needs.comparison.is_unfit();
         if !is_ready || !self.retake.take_request(needs.now.mono_ns) {
             return;

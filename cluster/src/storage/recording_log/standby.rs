@@ -34,7 +34,9 @@ impl StandbyEntries<'_> {
         let mut sets: Vec<(String, SnapshotSet)> = self
             .0
             .iter()
-            .filter(|entry| entry.service_id == NO_SERVICE && Some(entry.log_position) > own)
+            .filter(|entry| {
+                entry.service_id == NO_SERVICE && own.is_none_or(|own| entry.log_position > own)
+            })
             .filter_map(|module| match &module.kind {
                 Kind::StandbySnapshot { endpoint } => Some((endpoint.clone(), set_of(module)?)),
                 Kind::Term | Kind::Snapshot => None,
