@@ -212,27 +212,28 @@ impl Deployment {
         let mut revoked = Vec::new();
         for path in self.files(TRUSTED)? {
             let trust = keys::read_trust(&path)?;
-            if trust.listed().iter().all(|it| keys.contains(it)) {
+            let old = read_text(&path).map_err(system(&path))?;
+            let mut text = old.clone();
+            for key in &keys {
+                let Some(line) = trust.missing_revocation(key) else {
+                    continue;
+                };
+                // Without the key's own line, handshakes need no second attempt.
+                let others = text.split_inclusive(['\r', '\n']);
+                let others = others.filter(|it| !it.starts_with(&key.to_string()));
+                text = with_line(&String::from_iter(others), &line);
+                revoked.extend((!revoked.contains(key)).then(|| key.clone()));
+            }
+            if let Err(error) = Trust::parse(text.as_bytes()) {
                 return Err(refused(format!(
-                    "{} would admit nobody, and a running driver would keep its former contents. Run \
+                    "a driver would refuse {} with this revocation, and keep the key: {error}. Run \
                      `taranis keys adopt`, and repeat this command",
                     quoted(&path)
                 )));
             }
-            let lines = keys
-                .iter()
-                .filter_map(|it| Some((it, trust.missing_revocation(it)?)));
-            rewrite(&path, |old| {
-                let mut text = old.to_owned();
-                for (key, line) in lines {
-                    // Without the key's own line, handshakes need no second attempt.
-                    let others = text.split_inclusive(['\r', '\n']);
-                    let others = others.filter(|it| !it.starts_with(&key.to_string()));
-                    text = with_line(&String::from_iter(others), &line);
-                    revoked.extend((!revoked.contains(key)).then(|| key.clone()));
-                }
-                text
-            })?;
+            if text != old {
+                replace(&path, &text)?;
+            }
         }
         Ok(revoked)
     }

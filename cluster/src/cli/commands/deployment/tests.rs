@@ -145,22 +145,26 @@ fn a_revocation_reaches_a_trust_file_however_it_was_saved() {
 /// A running driver would refuse the result, and keep its former contents with the key.
 #[test]
 fn a_revocation_that_would_leave_a_file_without_any_key_is_refused() {
-    let (dir, it) = generate("--production");
-    let key = key_commands::read_with(&dir.join("client/client.key"), PrivateKey::parse).unwrap();
-    let path = dir.join("node-1/trusted");
-    fs::write(&path, key.trust_line()).unwrap();
-    let names = ["client".to_owned()];
-    let error = it
-        .revoke(Revocation::Named(&names))
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.contains("node-1/trusted") && error.contains("keys adopt"),
-        "{error}"
-    );
-    assert_eq!(read_text(&path).unwrap(), key.trust_line());
-    it.adopt(false).unwrap();
-    assert_eq!(revoked(&it, Revocation::Named(&names)), "client");
+    for listed_as in ["client", "desk"] {
+        let (dir, it) = generate("--production");
+        let key =
+            key_commands::read_with(&dir.join("client/client.key"), PrivateKey::parse).unwrap();
+        let line = key.trust_line().replacen("client", listed_as, 1);
+        let path = dir.join("node-1/trusted");
+        fs::write(&path, &line).unwrap();
+        let names = ["client".to_owned()];
+        let error = it
+            .revoke(Revocation::Named(&names))
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("node-1/trusted") && error.contains("keys adopt"),
+            "{error}"
+        );
+        assert_eq!(read_text(&path).unwrap(), line);
+        it.adopt(false).unwrap();
+        assert_eq!(revoked(&it, Revocation::Named(&names)), "client");
+    }
 }
 
 #[test]
