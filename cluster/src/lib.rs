@@ -33,12 +33,10 @@
 //! | `testing` | The test kit for users' services. |
 //! | `program` | The `main` of a program that runs a member. It needs the feature `main`. |
 //! | `demo` | `taranis demo`, and the auction service. |
-//! | `model_test` | Randomised tests of the state machines in `consensus`. |
-//! | `sim` | The simulator behind `taranis sim`: plans of faults, scenes and checks. |
 //! | `cli` | The command `taranis`. |
 //!
-//! The demo, the model test, the simulator and the subcommands need the feature `cli`, which no
-//! application enables.
+//! The demo and the subcommands need the feature `cli`, which no application enables. The simulator and
+//! the model test are the crate `taranis-sim`, in `sim/`.
 //!
 //! An application implements [`ClusteredService`](service::ClusteredService), so start there. The
 //! function [`node::run_member`] runs the service as a cluster member, and [`client`] connects to
@@ -89,16 +87,12 @@ pub mod client;
 pub mod consensus;
 #[cfg(feature = "cli")]
 pub mod demo;
-#[cfg(feature = "cli")]
-pub mod model_test;
 pub mod module;
 pub mod node;
 #[cfg(feature = "main")]
 pub mod program;
 pub mod replay;
 pub mod service;
-#[cfg(feature = "cli")]
-pub mod sim;
 pub mod storage;
 #[cfg(test)]
 mod test_driver;

@@ -22,7 +22,7 @@ mod settings;
 pub(crate) mod slow;
 
 pub(crate) use member::{Access, AdminAgent};
-pub(crate) use settings::AdminSettings;
+pub use settings::AdminSettings;
 
 /// The environment variable from which `taranis cluster` takes `NAME:PASSWORD`.
 pub(crate) const CREDENTIALS_VARIABLE: &str = "TARANIS_ADMIN_CREDENTIALS";

@@ -31,14 +31,15 @@ impl fmt::Debug for Credentials {
 
 /// The connection settings and credentials for an archive.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ArchiveLogin {
+pub struct ArchiveLogin {
     context: ArchiveContext,
     /// If set, these override the credentials in `context`.
     credentials: Option<Credentials>,
 }
 
 impl ArchiveLogin {
-    pub(crate) const fn new(context: ArchiveContext) -> Self {
+    /// Returns a login with these settings.
+    pub const fn new(context: ArchiveContext) -> Self {
         Self {
             context,
             credentials: None,

@@ -9,7 +9,7 @@ pub(crate) mod deletion;
 pub(crate) mod error;
 mod fetch;
 pub(crate) mod link;
-pub(crate) mod login;
+pub mod login;
 pub(crate) mod offer;
 pub(crate) mod orders;
 pub(crate) mod output;

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The start of the files' names.
-pub(crate) const FORMER_LOG: &str = "recording.log.former-";
+pub const FORMER_LOG: &str = "recording.log.former-";
 
 #[derive(Debug)]
 pub(super) struct FormerCopies {

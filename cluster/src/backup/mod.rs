@@ -33,7 +33,7 @@ mod context;
 mod continuity;
 mod counters;
 mod error;
-pub(crate) mod former;
+pub mod former;
 mod identity;
 pub(crate) mod known_members;
 mod live;

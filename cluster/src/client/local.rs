@@ -29,7 +29,7 @@ pub(crate) const fn ingress_stream_id(client_id: i64) -> i32 {
 }
 
 /// Returns a client's own egress stream, so that a slow client holds back no other.
-pub(crate) const fn egress_stream_id(random: i32) -> i32 {
+pub const fn egress_stream_id(random: i32) -> i32 {
     EGRESS_STREAMS | (random & INDEX_MASK)
 }
 
@@ -37,7 +37,8 @@ pub(crate) fn ingress_alias(member_id: i32, stream_id: i32) -> String {
     format!("{ALIAS}{member_id}-{stream_id}")
 }
 
-pub(crate) fn egress_alias(member_id: i32) -> String {
+/// Returns the alias on the egress channel of a member's own client.
+pub fn egress_alias(member_id: i32) -> String {
     format!("{ALIAS}{member_id}")
 }
 

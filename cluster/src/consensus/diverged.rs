@@ -5,7 +5,8 @@ use taranis_runtime::config::Setting;
 
 /// What the comparisons of a member's services mean for elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fitness {
+pub enum Fitness {
+    /// Nothing is known against its state.
     Fit,
     /// Another voter is fitter, but may lack part of the log. This member lets the others stand first.
     LastResort,

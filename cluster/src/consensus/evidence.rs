@@ -3,7 +3,7 @@
 
 /// The type of message that carried a progress report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// A `CanvassPosition` message.
     Canvass,
     /// A `Vote` message. It counts only in elections, not towards the commit position.
@@ -18,13 +18,13 @@ pub(crate) enum Kind {
 /// The latest progress report of one member. A later report replaces it, even if its position is
 /// lower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct FollowerProgress {
+pub struct FollowerProgress {
     /// The type of message that carried the report.
-    pub(crate) kind: Kind,
+    pub kind: Kind,
     /// The `logLeadershipTermId` of a canvass or vote, or the `leadershipTermId` of other messages.
-    pub(crate) term: i64,
+    pub term: i64,
     /// The log position up to which the member has recorded.
-    pub(crate) position: i64,
+    pub position: i64,
     /// The time at which the report was received, on the monotonic clock.
     pub(crate) at_ns: i64,
     /// The member's promise: the highest term that it has been a candidate in, granted a vote in or
@@ -49,7 +49,7 @@ impl FollowerProgress {
 /// How up to date a log is. Logs are ordered by last term, then by position (spec 09 §11.3
 /// `compareLog`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Rank {
+pub struct Rank {
     /// The term of the recording log's last `TERM` entry, or -1 if there is none.
     pub(crate) term: i64,
     /// The append position in bytes.

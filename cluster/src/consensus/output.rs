@@ -7,7 +7,8 @@ use taranis_runtime::sbe;
 
 use super::codecs::CLUSTER;
 
-pub(crate) const STREAM_ID: i32 = 109;
+/// The stream id of the output stream.
+pub const STREAM_ID: i32 = 109;
 pub(crate) const TERM_LENGTH: i64 = 1 << 20;
 /// A backup's copy has datagrams of this length. They fit IPv6's least MTU of 1,280, also with encryption.
 pub(crate) const MTU: i64 = 1_184;
@@ -16,8 +17,9 @@ pub(crate) const MESSAGE_MAX: usize = 128 << 10;
 /// What is added to a service's id in a `Query`, in order to ask for its output.
 pub(crate) const SERVICE_ID_OFFSET: i32 = 1_000;
 /// The type ids of a container's counters for its [`Gap`].
-pub(crate) const MISSING_BYTES: i32 = 2_170;
-pub(crate) const AWAITED_BYTES: i32 = 2_171;
+pub const MISSING_BYTES: i32 = 2_170;
+/// The type id of the counter for those missing bytes that the member still expects.
+pub const AWAITED_BYTES: i32 = 2_171;
 /// The length of a frame's header, which is also the alignment of frames.
 const FRAME_HEADER: i64 = 32;
 /// The length of a [`Record`] without its message.

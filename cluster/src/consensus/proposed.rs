@@ -28,13 +28,13 @@ const _: fn(i64) -> TermProposed = TermProposed::completed;
 
 impl TermProposed {
     /// Creates the proof. Call this only after writing `node-state.dat` or reading it at startup.
-    pub(crate) const fn completed(candidate_term: i64) -> Self {
+    pub const fn completed(candidate_term: i64) -> Self {
         Self(candidate_term)
     }
 
     /// Returns the candidate term.
     #[must_use]
-    pub(crate) const fn candidate_term(self) -> i64 {
+    pub const fn candidate_term(self) -> i64 {
         self.0
     }
 }

@@ -45,7 +45,7 @@ impl Committed {
     }
 
     /// Creates the proof in a service. Only the reader of the commit counter may call this.
-    pub(crate) const fn read_by_service(counter: i64) -> Self {
+    pub const fn read_by_service(counter: i64) -> Self {
         Self(counter)
     }
 
@@ -56,14 +56,14 @@ impl Committed {
 
     /// Returns the log position in bytes.
     #[must_use]
-    pub(crate) const fn position(self) -> i64 {
+    pub const fn position(self) -> i64 {
         self.0
     }
 }
 
 /// Returns the quorum size for a cluster with the given number of members.
 #[must_use]
-pub(crate) const fn threshold(members: usize) -> usize {
+pub const fn threshold(members: usize) -> usize {
     (members >> 1) + 1
 }
 

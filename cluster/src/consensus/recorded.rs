@@ -35,7 +35,7 @@ impl Recorded {
     pub const NOTHING: Self = Self(0);
 
     /// Creates the proof. Call this only for a completed write or a value of the recording counter.
-    pub(crate) const fn completed(position: i64) -> Self {
+    pub const fn completed(position: i64) -> Self {
         Self(position)
     }
 

@@ -61,9 +61,9 @@ pub struct FromMemory(());
 
 /// The `protocolVersion` of a Java member (1.0.0). Seeing it disables rule M of §19.4, under which
 /// a simple majority of votes wins an election at once.
-pub(crate) const PROTOCOL_JAVA: i32 = 65_536;
+pub const PROTOCOL_JAVA: i32 = 65_536;
 /// The `protocolVersion` of a member that follows the stricter rules of §19.4 (1.0.1).
-pub(crate) const PROTOCOL_TARANIS: i32 = 65_537;
+pub const PROTOCOL_TARANIS: i32 = 65_537;
 
 impl FromMemory {
     /// Returns permission to report a term that is only in memory, as Aeron's followers do. Returns

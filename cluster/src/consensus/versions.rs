@@ -73,18 +73,18 @@ impl VersionsAnswer {
 
 /// What a reader of the log must support at some position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LogFormat {
+pub struct LogFormat {
     /// The service version.
     pub(crate) version: u16,
     /// Whether the log may hold packs. That never ends.
-    pub(crate) has_packs: bool,
+    pub has_packs: bool,
     /// Whether typed requests have budgets, and an activation may bring conversions. That never ends either.
     pub(crate) has_budgets: bool,
 }
 
 impl LogFormat {
     /// The format of a log in which nothing has been activated.
-    pub(crate) const FIRST: Self = Self::of_version(FIRST_VERSION);
+    pub const FIRST: Self = Self::of_version(FIRST_VERSION);
 
     /// Returns what the event carries that activates a service version. It has no mark.
     pub(crate) const fn of_version(version: u16) -> Self {
@@ -96,7 +96,7 @@ impl LogFormat {
     }
 
     /// Returns the format after an event or a snapshot's marker with this `appVersion`.
-    pub(crate) fn after(self, app_version: i32) -> Self {
+    pub fn after(self, app_version: i32) -> Self {
         service_version(app_version).map_or(self, |version| Self {
             version,
             has_packs: self.has_packs || app_version & HAS_PACKS != 0,

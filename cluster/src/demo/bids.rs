@@ -9,7 +9,7 @@ const RTT_MAX_NS: u64 = 600_000_000_000;
 
 /// The state of all bids of a run, in sending order.
 #[derive(Debug)]
-pub(crate) struct Bids {
+pub struct Bids {
     schedule: Schedule,
     /// The sequence number that the service gave each bid, or 0 while the bid is unanswered.
     numbers: Vec<i64>,
@@ -32,7 +32,8 @@ pub(crate) struct Bids {
 }
 
 impl Bids {
-    pub(crate) fn new(count: usize, schedule: Schedule) -> Self {
+    /// Plans `count` bids, which are due as `schedule` says.
+    pub fn new(count: usize, schedule: Schedule) -> Self {
         let histogram = || {
             Histogram::new_with_bounds(1, RTT_MAX_NS, 3)
                 .expect("bounds and digits are within what a histogram takes")
@@ -55,7 +56,7 @@ impl Bids {
 
     /// Returns the index of the next bid to send, if one is due. Bids to resend come first, in
     /// order.
-    pub(crate) fn next_due(&mut self, now_ns: i64) -> Option<usize> {
+    pub fn next_due(&mut self, now_ns: i64) -> Option<usize> {
         while self.cursor < self.sent && self.number_at(self.cursor).is_some() {
             self.cursor += 1;
         }
@@ -65,7 +66,7 @@ impl Bids {
     }
 
     /// Returns the due time of the first unsent bid, or `None` if all are sent or held back.
-    pub(crate) fn next_due_ns(&self) -> Option<i64> {
+    pub fn next_due_ns(&self) -> Option<i64> {
         (self.sent < self.held_from).then(|| self.schedule.due_ns(self.sent))
     }
 
@@ -76,12 +77,12 @@ impl Bids {
 
     /// Holds back the bids from `index` on, even if they are due. This keeps a short run from
     /// finishing before its leader is killed.
-    pub(crate) fn hold_from(&mut self, index: usize) {
+    pub fn hold_from(&mut self, index: usize) {
         self.held_from = index.min(self.numbers.len());
     }
 
     /// Records that the bid returned by [`Self::next_due`] was sent.
-    pub(crate) fn on_sent(&mut self) {
+    pub fn on_sent(&mut self) {
         if self.cursor < self.sent
             && let Some(is_repeated) = self.is_repeated.get_mut(self.cursor)
         {
@@ -92,13 +93,13 @@ impl Bids {
     }
 
     /// Schedules all sent but unanswered bids to be resent.
-    pub(crate) fn send_again(&mut self) {
+    pub fn send_again(&mut self) {
         self.cursor = self.settled.min(self.sent);
     }
 
     /// Marks the bids whose sequence number is above `kept` as unanswered, so that they can be sent
     /// again.
-    pub(crate) fn forget_above(&mut self, kept: i64) {
+    pub fn forget_above(&mut self, kept: i64) {
         for (index, number) in self.numbers.iter_mut().enumerate() {
             if *number > kept {
                 *number = 0;
@@ -124,7 +125,8 @@ impl Bids {
         true
     }
 
-    pub(crate) fn on_answer(&mut self, id: i64, number: i64, now_ns: i64) {
+    /// Notes the response to the bid `id`, to which the service gave this number.
+    pub fn on_answer(&mut self, id: i64, number: i64, now_ns: i64) {
         let slot = usize::try_from(id)
             .ok()
             .and_then(|index| Some((index, self.numbers.get_mut(index)?)));
@@ -159,12 +161,13 @@ impl Bids {
         self.numbers.len()
     }
 
-    pub(crate) fn acknowledged(&self) -> usize {
+    /// Returns the number of bids that have a response.
+    pub fn acknowledged(&self) -> usize {
         self.acknowledged
     }
 
     /// Returns the number of bids that were sent more than once.
-    pub(crate) fn repeats(&self) -> usize {
+    pub fn repeats(&self) -> usize {
         self.is_repeated
             .iter()
             .filter(|is_repeated| **is_repeated)
@@ -172,16 +175,17 @@ impl Bids {
     }
 
     /// Returns the index of the first unanswered bid, or the number of bids if all are answered.
-    pub(crate) fn settled(&self) -> usize {
+    pub fn settled(&self) -> usize {
         self.settled
     }
 
     /// Returns whether any bid that was sent is still unanswered.
-    pub(crate) fn has_unanswered(&self) -> bool {
+    pub fn has_unanswered(&self) -> bool {
         self.settled < self.sent
     }
 
-    pub(crate) fn is_done(&self) -> bool {
+    /// Returns whether every bid has a response.
+    pub fn is_done(&self) -> bool {
         self.acknowledged == self.numbers.len()
     }
 

@@ -16,7 +16,7 @@
 //! [`auction`] is the service that is built into the `taranis` command.
 
 pub mod auction;
-pub(crate) mod bids;
+pub mod bids;
 mod client;
 mod error;
 mod faults;
@@ -27,15 +27,15 @@ mod options;
 mod replacement;
 mod report;
 mod run;
-pub(crate) mod schedule;
+pub mod schedule;
 mod soak;
-pub(crate) mod verify;
-pub(crate) mod workload;
+pub mod verify;
+pub mod workload;
 
 pub use error::DemoError;
 pub use options::{Options, Sizes};
 pub use report::Report;
 pub use run::run;
 pub(crate) use soak::soak;
-pub(crate) use verify::ServiceState;
+pub use verify::ServiceState;
 pub use verify::Verdict;

@@ -4,14 +4,14 @@
 /// The due times of bids. Round trips are timed from the due time rather than the send time, so
 /// that a stalled client does not hide its delay (coordinated omission).
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Schedule {
+pub struct Schedule {
     start_ns: i64,
     per_second: u32,
 }
 
 impl Schedule {
     /// Creates a schedule whose first bid is due at `start_ns`.
-    pub(crate) fn new(start_ns: i64, per_second: u32) -> Self {
+    pub fn new(start_ns: i64, per_second: u32) -> Self {
         Self {
             start_ns,
             per_second: per_second.max(1),

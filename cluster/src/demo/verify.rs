@@ -9,13 +9,13 @@ use super::{
 
 /// The state that one member's service publishes in its counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ServiceState {
+pub struct ServiceState {
     /// The number of bids applied.
-    pub(crate) count: i64,
+    pub count: i64,
     /// A digest of the sequence number, id and bytes of every applied bid.
-    pub(crate) digest: u64,
+    pub digest: u64,
     /// The log position after the last applied bid.
-    pub(crate) position: i64,
+    pub position: i64,
 }
 
 /// The result of comparing the client's responses with the members' states.
@@ -30,7 +30,7 @@ pub struct Verdict {
     /// Whether all members have the digest that the client computed, at the same log position.
     pub(crate) digest_equal: bool,
     /// A description of each difference. It is empty if the verification passed.
-    pub(crate) differences: Vec<String>,
+    pub differences: Vec<String>,
 }
 
 impl Verdict {
@@ -46,7 +46,7 @@ impl Verdict {
 
 /// Compares the client's responses with each member's service state. `members` has the id of each,
 /// and `None` for a member whose counters could not be read.
-pub(crate) fn verify(
+pub fn verify(
     bids: &Bids,
     workload: &Workload,
     members: &[(usize, Option<ServiceState>)],

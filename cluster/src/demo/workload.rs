@@ -21,14 +21,15 @@ const CUSTOMERS: i64 = 7;
 
 /// A generator of bids by index. A bid's index is also its id.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Workload {
+pub struct Workload {
     sizes: Sizes,
     flipped: Option<usize>,
     is_repeating: bool,
 }
 
 impl Workload {
-    pub(crate) fn new(sizes: Sizes) -> Self {
+    /// Returns a workload of these sizes.
+    pub fn new(sizes: Sizes) -> Self {
         Self {
             sizes,
             flipped: None,
@@ -37,19 +38,19 @@ impl Workload {
     }
 
     /// Returns a workload that flips one bit in the last byte of the bid with this index.
-    pub(crate) fn flipping(mut self, index: Option<usize>) -> Self {
+    pub fn flipping(mut self, index: Option<usize>) -> Self {
         self.flipped = index;
         self
     }
 
     /// Returns a workload whose bids repeat one byte, so that their fragments have equal checksums.
-    pub(crate) const fn repeating(mut self, is_repeating: bool) -> Self {
+    pub const fn repeating(mut self, is_repeating: bool) -> Self {
         self.is_repeating = is_repeating;
         self
     }
 
     /// Returns the bid with this index. Every call returns the same bytes.
-    pub(crate) fn bid(&self, index: usize) -> Vec<u8> {
+    pub fn bid(&self, index: usize) -> Vec<u8> {
         let mut bytes = self.unflipped(index);
         if self.flipped == Some(index)
             && let Some(last) = bytes.last_mut()
@@ -89,7 +90,7 @@ pub(crate) fn id_of(index: usize) -> i64 {
 }
 
 /// Encodes the bid with this request number. It is `size` bytes long, but no shorter than a bid.
-pub(crate) fn request(id: i64, price: i64, size: usize) -> Vec<u8> {
+pub fn request(id: i64, price: i64, size: usize) -> Vec<u8> {
     let bid = Bid {
         id: GLOBAL_ID_BASE + id,
         customer_id: if price == 0 { 0 } else { 1 + id % CUSTOMERS },
@@ -99,7 +100,7 @@ pub(crate) fn request(id: i64, price: i64, size: usize) -> Vec<u8> {
 }
 
 /// Decodes a response into the request number and the sequence number that the service gave the bid.
-pub(crate) fn decode_answer(bytes: &[u8]) -> Option<(i64, i64)> {
+pub fn decode_answer(bytes: &[u8]) -> Option<(i64, i64)> {
     let answer = Answer::decode(bytes)?;
     Some((answer.bid_id.wrapping_sub(GLOBAL_ID_BASE), answer.number))
 }

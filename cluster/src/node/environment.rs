@@ -21,15 +21,15 @@ use crate::timings::Timings;
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The only access that start-up code has to the outside world.
-pub(crate) struct Environment {
+pub struct Environment {
     /// The source of named shared-memory regions.
     pub(crate) names: Arc<dyn RegionSource>,
     /// The file system for durable files.
     pub(crate) disk: Box<dyn Disk>,
     /// The source of entropy and of key files.
-    pub(crate) secrets: Arc<dyn SecretSource>,
+    pub secrets: Arc<dyn SecretSource>,
     /// Changes a driver's encryption before it starts, which a simulation does to audit it.
-    pub(crate) adjust_encryption: Box<dyn Fn(Encryption) -> Encryption>,
+    pub adjust_encryption: Box<dyn Fn(Encryption) -> Encryption>,
     pub(crate) time: Time,
     /// The generator that seeds each agent's random number generator.
     pub(crate) rng: Rng,

@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// Returns where a member records its cluster's identity, if the settings give it a place.
-pub(crate) fn record_place(settings: &NodeSettings) -> Option<RecordPlace> {
+pub fn record_place(settings: &NodeSettings) -> Option<RecordPlace> {
     let own = own_member(settings)?;
     let dir = (settings.membership.identity_dir.as_ref())
         .or(settings.config_dir.as_ref())

@@ -261,7 +261,7 @@ const fn ensure_number(name: &'static str, value: i64) -> Result<(), NotSent> {
     Ok(())
 }
 
-#[cfg(test)]
+#[cfg(feature = "cli")]
 impl Cluster<'_> {
     /// Keeps the snapshot that is being begun unfinished while `work` lives. Virtual time has no helper
     /// thread that could.

@@ -10,7 +10,7 @@ use taranis_transport::{
 use super::context::ServiceContext;
 
 /// The type id of the counter of rejected events. A container adds it with its first rejection.
-pub(crate) const REJECTIONS: i32 = 2_172;
+pub const REJECTIONS: i32 = 2_172;
 
 /// The counters for errors, duty cycle times and snapshot durations. Updates are dropped for a
 /// counter that the driver has not yet allocated or has refused.

@@ -23,7 +23,8 @@ use super::{
 };
 use crate::consensus::checkpoint::{Checkpoint, NO_RANGE, series_of};
 
-pub(crate) const FILE_NAME: &str = "checkpoints.dat";
+/// The file's name in the cluster directory.
+pub const FILE_NAME: &str = "checkpoints.dat";
 /// The number of slots. A service fills one per second of cluster time in which the log grows.
 pub(crate) const SLOTS: u32 = 1 << 16;
 const SLOT_LENGTH: usize = 64;
@@ -49,7 +50,7 @@ type Key = (i32, (i64, i64));
 
 /// The stored checkpoints of a member's services.
 #[derive(Debug)]
-pub(crate) struct CheckpointFile {
+pub struct CheckpointFile {
     /// The checkpoints with their sequence numbers.
     by_place: BTreeMap<Key, (u32, Checkpoint)>,
     by_slot: BTreeMap<u32, Key>,
@@ -61,7 +62,7 @@ pub(crate) struct CheckpointFile {
 }
 
 /// Returns the contents of a file by which an operator accepts the next replay.
-pub(crate) fn accepting() -> Vec<u8> {
+pub fn accepting() -> Vec<u8> {
     encode(0, &ACCEPTANCE)
 }
 
@@ -88,7 +89,7 @@ const fn key_of(checkpoint: &Checkpoint) -> Key {
 impl CheckpointFile {
     /// Reads the file, which is created when the first checkpoint is added, and has its damaged slots
     /// cleared. This blocks.
-    pub(crate) fn open(disk: &dyn Disk, directory: &Path) -> Self {
+    pub fn open(disk: &dyn Disk, directory: &Path) -> Self {
         let path = directory.join(FILE_NAME);
         let consequence = "a part of the log is replayed without a comparison";
         let read = whole_file::read(disk, &path);
@@ -137,7 +138,8 @@ impl CheckpointFile {
         }
     }
 
-    pub(crate) fn newest(&self, service_id: i32) -> Option<&Checkpoint> {
+    /// Returns the newest checkpoint of a service.
+    pub fn newest(&self, service_id: i32) -> Option<&Checkpoint> {
         let its = (service_id, (i64::MIN, 0))..=(service_id, (i64::MAX, i64::MAX));
         self.by_place.range(its).next_back().map(|(_, it)| &it.1)
     }

@@ -7,16 +7,21 @@ use std::{
 
 /// A file that cannot be used. The consensus module reports it as the `ModuleError` of that name.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum StorageError {
+pub enum StorageError {
+    /// A file cannot be read or written, or is damaged.
     #[error("{}: {cause}", path.display())]
     File {
+        /// The file's path.
         path: PathBuf,
+        /// What is wrong with it.
         cause: Box<dyn std::error::Error + Send + Sync>,
     },
     /// The two directories of a node, each described with its owner, do not belong together.
     #[error("{cluster_dir}, but {archive_dir}")]
     ForeignArchive {
+        /// The cluster directory and its owner.
         cluster_dir: String,
+        /// The archive's directory and its owner.
         archive_dir: String,
     },
 }

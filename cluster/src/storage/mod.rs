@@ -1,16 +1,16 @@
 //! The files in a node's cluster directory. `file_writer` writes them without blocking.
 
 pub(crate) mod checked_word;
-pub(crate) mod checkpoints;
+pub mod checkpoints;
 pub(crate) mod damage;
-pub(crate) mod error;
-pub(crate) mod evidence;
+pub mod error;
+pub mod evidence;
 pub(crate) mod file_writer;
 pub(crate) mod known_backups;
 pub mod mark;
 pub(crate) mod missing_data;
-pub(crate) mod node_state;
-pub(crate) mod record;
+pub mod node_state;
+pub mod record;
 pub mod recording_log;
 pub(crate) mod space;
 pub(crate) mod stored_identity;

@@ -6,7 +6,7 @@ use crate::consensus::roster::{Incarnation, RosterVersion, Standing, Stored};
 impl Stored {
     /// Returns what a node starts with (K 9). `found` is in its record, `node_state` is the format of
     /// its `node-state.dat`, and `drawn` is a new incarnation.
-    pub(crate) fn at_start(
+    pub fn at_start(
         found: Option<Self>,
         node_state: Option<Format>,
         has_log: bool,

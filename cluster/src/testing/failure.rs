@@ -109,7 +109,8 @@ impl fmt::Debug for Failure {
 
 impl Error for Failure {}
 
-pub(crate) fn text_of_panic(panic: &(dyn Any + Send)) -> String {
+/// Returns a panic's message.
+pub fn text_of_panic(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     text.unwrap_or("no panic message").to_owned()

@@ -64,7 +64,7 @@ mod upgrades;
 pub use clients::TestClient;
 pub use cluster::TestCluster;
 #[cfg(feature = "cli")]
-pub(crate) use failure::text_of_panic;
+pub use failure::text_of_panic;
 pub use failure::{Failure, FailureKind};
 pub use service_test::ServiceTest;
 pub use taranis_runtime::cycle::Rng;

@@ -2,10 +2,8 @@
 
 use std::{env, process::Child};
 
-use taranis_cluster::{
-    node::{Flag, NodeBuilder, NodeSettings},
-    sim::{TimerWorkload, TimerWorkloadCounters, TimerWorkloadState},
-};
+use taranis_cluster::node::{Flag, NodeBuilder, NodeSettings};
+use taranis_sim::{TimerWorkload, TimerWorkloadCounters, TimerWorkloadState};
 
 use crate::{
     auction::Auction,

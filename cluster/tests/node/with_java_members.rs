@@ -4,8 +4,8 @@
 
 use std::{fs, process::Child};
 
-use taranis_cluster::sim::TimerWorkload;
 use taranis_runtime::testing::peer::Java;
+use taranis_sim::TimerWorkload;
 
 use crate::{
     bidder::Bidder,

@@ -6,7 +6,6 @@ use std::{path::PathBuf, time::Instant};
 use taranis_cluster::{
     client::{BlockingClient, ClientEvent, ClusterClient, ClusterContext},
     service::{ClientSession, Cluster, ClusteredService, ServiceContext, ServiceError},
-    sim::{TimerWorkload, TimerWorkloadCounters, TimerWorkloadState},
 };
 use taranis_runtime::{
     config::Nanos,
@@ -16,6 +15,7 @@ use taranis_runtime::{
     },
     testing::{FreshDir, peer::Peer},
 };
+use taranis_sim::{TimerWorkload, TimerWorkloadCounters, TimerWorkloadState};
 use taranis_transport::{
     client::{Client, Context, Handlers},
     counters::type_id,

@@ -14,7 +14,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-const CRATES: [&str; 5] = ["runtime", "transport", "archive", "cluster", "bench"];
+const CRATES: [&str; 6] = [
+    "runtime",
+    "transport",
+    "archive",
+    "cluster",
+    "cluster/sim",
+    "bench",
+];
 /// Async runtimes and executors, which must not be dependencies.
 const ASYNC: [&str; 5] = [
     "tokio",
@@ -101,14 +108,14 @@ fn unsafe_code_appears_only_where_it_is_allowed() {
 }
 
 #[test]
-fn three_crates_forbid_unsafe_code_and_every_crate_has_a_crate_level_doc_comment() {
+fn the_upper_crates_forbid_unsafe_code_and_every_crate_has_a_crate_level_doc_comment() {
     for crate_name in CRATES {
         let text = fs::read_to_string(root().join(crate_name).join("src/lib.rs")).unwrap();
         assert!(
             text.starts_with("//! "),
             "{crate_name}/src/lib.rs opens with its page"
         );
-        if ["archive", "cluster", "bench"].contains(&crate_name) {
+        if ["archive", "cluster", "cluster/sim", "bench"].contains(&crate_name) {
             assert!(
                 text.contains("#![forbid(unsafe_code)]"),
                 "{crate_name} forbids unsafe code"

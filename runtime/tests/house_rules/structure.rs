@@ -179,11 +179,11 @@ fn no_type_has_methods_in_more_than_three_files() {
 }
 
 /// The parts of `cluster/src` that run tests.
-const TEST_FOLDERS: [&str; 5] = ["demo/", "model_test/", "sim/", "testing/", "test_driver.rs"];
+const TEST_FOLDERS: [&str; 3] = ["demo/", "testing/", "test_driver.rs"];
 
 fn is_test_code(file: &str) -> bool {
     let is_in = |folder: &&str| file.starts_with(&format!("cluster/src/{folder}"));
-    file.contains("tests") || TEST_FOLDERS.iter().any(is_in)
+    file.contains("tests") || file.starts_with("cluster/sim/") || TEST_FOLDERS.iter().any(is_in)
 }
 
 /// Clippy's limit, which counts a tuple as one.
@@ -220,7 +220,7 @@ fn tuples_hide_no_parameters() {
 }
 
 /// The folders of `cluster/src`. Each may use only those before it.
-const LAYERS: [&str; 18] = [
+const LAYERS: [&str; 16] = [
     "consensus",
     "storage",
     "timings",
@@ -236,8 +236,6 @@ const LAYERS: [&str; 18] = [
     "testing",
     "program",
     "demo",
-    "model_test",
-    "sim",
     "cli",
 ];
 

@@ -66,7 +66,8 @@ impl MemberChanges {
         self.with(Change::Move(member))
     }
 
-    pub(crate) fn with(mut self, change: Change) -> Self {
+    /// Appends a change.
+    pub fn with(mut self, change: Change) -> Self {
         self.0.push(change);
         self
     }
@@ -96,7 +97,7 @@ impl MemberChanges {
 
 /// A request that is repeated until a leader's answer is final.
 #[derive(Debug)]
-pub(crate) struct PendingChange {
+pub struct PendingChange {
     text: String,
     /// The members that are to be removed, but did not exist when the request began.
     absent: Vec<i32>,
@@ -112,7 +113,7 @@ pub(crate) struct PendingChange {
 impl PendingChange {
     /// Begins a request to a cluster that has the members `ids`. Its text may have `length_max`
     /// bytes.
-    pub(crate) fn new(
+    pub fn new(
         changes: &MemberChanges,
         ids: impl Iterator<Item = i32>,
         length_max: usize,
@@ -150,7 +151,7 @@ impl PendingChange {
     }
 
     /// Returns the next repetition, for a consensus module's control stream.
-    pub(crate) fn request(&self, correlation_id: i64) -> ChangeRequest<'_> {
+    pub fn request(&self, correlation_id: i64) -> ChangeRequest<'_> {
         ChangeRequest {
             correlation_id,
             via_member_id: None,
@@ -180,7 +181,7 @@ impl PendingChange {
     }
 
     /// Takes an answer, and returns a description of the members once the changes have taken effect.
-    pub(crate) fn on_answer(
+    pub fn on_answer(
         &mut self,
         verdict: ChangeVerdict,
         text: &[u8],

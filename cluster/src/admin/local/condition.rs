@@ -57,7 +57,7 @@ pub struct Condition {
     /// A one-line summary of the component's state.
     pub state: String,
     /// A member's phase: `starting`, `loading`, `replaying`, `serving` or `stalled`. It is healthy while it serves.
-    pub(crate) phase: Option<&'static str>,
+    pub phase: Option<&'static str>,
 }
 
 /// Describes the tables of a node's archive and driver that are full.

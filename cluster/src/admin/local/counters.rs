@@ -29,17 +29,18 @@ use crate::{
 
 /// The leader's value of the node role counter (type 201), and the value of the election state
 /// counter (type 207) once the election is closed.
-pub(crate) const LEADER: i64 = 2;
-pub(crate) const ELECTED: i64 = 17;
+pub const LEADER: i64 = 2;
+/// The value of the election state counter while no election runs.
+pub const ELECTED: i64 = 17;
 /// The role that tools show for a learner, whose node role counter says `FOLLOWER`.
-pub(crate) const LEARNER: &str = "LEARNER";
+pub const LEARNER: &str = "LEARNER";
 
 /// The heartbeat age at which a driver is considered dead.
 const DRIVER_TIMEOUT_MS: i64 = 10_000;
 
 /// The counters of a consensus module, or of a backup.
 #[derive(Debug)]
-pub(crate) struct View {
+pub struct View {
     pub(super) aeron_dir: PathBuf,
     counters: CountersReader,
     cluster_id: i32,
@@ -306,7 +307,8 @@ impl View {
     }
 }
 
-pub(crate) fn role_name(role: i64) -> &'static str {
+/// Returns the name of a value of the role counter.
+pub fn role_name(role: i64) -> &'static str {
     match role {
         LEADER => "LEADER",
         1 => "CANDIDATE",
@@ -315,7 +317,7 @@ pub(crate) fn role_name(role: i64) -> &'static str {
 }
 
 /// Returns the value of a role counter, if it describes the member of this cluster that publishes it.
-pub(crate) fn own_role(key: &[u8], value: i64, cluster_id: i32) -> Option<MemberRole> {
+pub fn own_role(key: &[u8], value: i64, cluster_id: i32) -> Option<MemberRole> {
     let key = Key::decode(key)?;
     let is_own = key.cluster_id == cluster_id && key.parameter == i64::from(key.member_id);
     MemberRole::from_code(value).filter(|_| is_own)
@@ -326,7 +328,8 @@ fn is_alive(heartbeat_ms: i64) -> bool {
     Now::read().epoch_ms().saturating_sub(heartbeat_ms) < DRIVER_TIMEOUT_MS
 }
 
-pub(crate) fn cluster_of(key: &[u8]) -> i32 {
+/// Returns the cluster id in a counter's key.
+pub fn cluster_of(key: &[u8]) -> i32 {
     key.first_chunk().map_or(0, |id| i32::from_le_bytes(*id))
 }
 
@@ -337,10 +340,7 @@ fn service_of(key: &[u8]) -> i32 {
 }
 
 /// Returns the process id and the counters of the driver in `aeron_dir`.
-pub(crate) fn driver_counters(
-    names: &RegionMapper,
-    aeron_dir: &Path,
-) -> Option<(i64, CountersReader)> {
+pub fn driver_counters(names: &RegionMapper, aeron_dir: &Path) -> Option<(i64, CountersReader)> {
     let Ok(CncProbe::Found(cnc)) = probe_cnc(names, &aeron_dir.join(CNC_FILE)) else {
         return None;
     };

@@ -39,10 +39,10 @@ use crate::{
 pub(crate) use activation::{ACTIVATE, PendingActivation};
 pub use backup::Backup;
 pub use changes::MemberChanges;
-pub(crate) use changes::PendingChange;
+pub use changes::PendingChange;
 pub use condition::Condition;
 pub(crate) use condition::{full_tables, phase_of};
-pub(crate) use counters::{
+pub use counters::{
     ELECTED, LEADER, LEARNER, View, cluster_of, driver_counters, own_role, role_name,
 };
 pub use error::OperatorError;
@@ -58,7 +58,7 @@ pub use stopped::StoppedNode;
 /// The interval between polls while waiting for a result.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Values of the control toggle, and state codes of a consensus module (08 §6.1).
-pub(crate) const NEUTRAL: i64 = 1;
+pub const NEUTRAL: i64 = 1;
 const ACTIVE: i64 = 1;
 const SUSPENDED: i64 = 2;
 const CLOSED: i64 = 6;
@@ -92,7 +92,8 @@ impl AdminCommand {
         Self::StandbySnapshot,
     ];
 
-    pub(crate) const fn toggle(self) -> i64 {
+    /// Returns the value of the control toggle that requests it.
+    pub const fn toggle(self) -> i64 {
         self as i64
     }
 

@@ -18,8 +18,8 @@ mod replaying;
 use taranis_runtime::sbe::Message as _;
 
 pub use error::SnapshotError;
-pub(crate) use owner::Owner;
-pub(crate) use record::{SnapshotRecording, wait};
+pub use owner::Owner;
+pub use record::{SnapshotRecording, wait};
 pub(crate) use replay::{Next, SnapshotReplay};
 pub(crate) use replaying::{ReplaySource, Replayed, Replaying};
 
@@ -41,7 +41,7 @@ const TIMEOUT_NS: i64 = 10_000_000_000;
 /// The most that the time between two polls counts towards that timeout.
 const LONGEST_STEP_NS: i64 = 500_000_000;
 /// The default stream ids of service and consensus module snapshots.
-pub(crate) const SERVICE_STREAM: i32 = 106;
+pub const SERVICE_STREAM: i32 = 106;
 pub(crate) const MODULE_STREAM: i32 = 107;
 /// The `type_id` values in the markers of consensus module and service snapshots.
 pub(crate) const MODULE_TYPE: i64 = 1;

@@ -7,7 +7,7 @@ use std::fmt;
 /// ignores. A Taranis archive knows the parameter and the form of the text, and also stores the text's
 /// hash (07 §9.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Owner {
+pub struct Owner {
     pub(crate) cluster_id: i32,
     pub(crate) member_id: i32,
 }

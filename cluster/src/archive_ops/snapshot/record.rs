@@ -18,7 +18,7 @@ use crate::archive_ops::login::ArchiveLogin;
 /// A snapshot publication that the archive records. Call `poll` until it returns `true`, `offer`
 /// the snapshot's messages ("pieces"), and then call `recorded` until it returns the recording id.
 #[derive(Debug)]
-pub(crate) struct SnapshotRecording {
+pub struct SnapshotRecording {
     /// The publication that carries the snapshot.
     publication: Adding<ExclusivePublication>,
     owner: Option<Owner>,
@@ -49,7 +49,7 @@ enum Archive {
 
 impl SnapshotRecording {
     /// Starts to add the publication and to connect to the archive.
-    pub(crate) fn begin(
+    pub fn begin(
         aeron: &Aeron,
         archive: &ArchiveLogin,
         (channel, stream_id): (&str, i32),
@@ -75,7 +75,7 @@ impl SnapshotRecording {
     }
 
     /// Advances the set-up, and returns whether pieces can be offered.
-    pub(crate) fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<bool, SnapshotError> {
+    pub fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<bool, SnapshotError> {
         let (now, _) = self.clock.read(now);
         let Some(publication) = self.publication.poll_mut()? else {
             return self.wait(now, "the snapshot publication");
@@ -183,11 +183,7 @@ impl Drop for SessionGuard {
 }
 
 /// Returns a timeout error if there has been no progress for too long since `last_progress_ns`.
-pub(crate) fn wait(
-    last_progress_ns: i64,
-    now: Now,
-    what: &'static str,
-) -> Result<(), SnapshotError> {
+pub fn wait(last_progress_ns: i64, now: Now, what: &'static str) -> Result<(), SnapshotError> {
     let waited_ns = now.mono_ns.saturating_sub(last_progress_ns);
     if waited_ns <= TIMEOUT_NS {
         return Ok(());

@@ -27,7 +27,6 @@ mod loss;
 mod manual;
 mod messages;
 mod node;
-mod sim;
 mod stat;
 mod streams;
 #[cfg(test)]
@@ -97,7 +96,6 @@ enum Sub {
     #[command(name = "pub")]
     Publish(messages::Publish),
     Request(messages::Request),
-    Sim(sim::Sim),
     Stat(stat::Stat),
     Streams(streams::Streams),
     #[command(name = "sub")]
@@ -152,13 +150,7 @@ pub fn run() -> ExitCode {
         Ok(command) => command,
         Err(error) => return refuse(&error),
     };
-    // Omit the notices about elections in a simulation, because they are meant for operators.
-    let quiet = match &command.subcommand {
-        Sub::Sim(sim) if sim.has_many_runs() => Some(LevelFilter::OFF),
-        Sub::Sim(_) => Some(LevelFilter::WARN),
-        _ => None,
-    };
-    let log = begin_logging(command.log_level.or(quiet));
+    let log = begin_logging(command.log_level);
     let has_log = match &command.subcommand {
         Sub::Archive(archive) => archive.is_server(),
         other => matches!(other, Sub::Backup(_) | Sub::Driver(_) | Sub::Node(_)),
@@ -189,7 +181,6 @@ pub fn run() -> ExitCode {
         Sub::Publish(publish) => publish.run(),
         Sub::Request(request) => request.run(),
         Sub::Consume(consume) => consume.run(),
-        Sub::Sim(sim) => sim.run(),
         Sub::Stat(stat) => stat.run(),
         Sub::Streams(streams) => streams.run(),
         Sub::Subscribe(subscribe) => subscribe.run(),

@@ -41,7 +41,7 @@ use contacts::Contacts;
 use spares::Spares;
 
 /// The version of the client protocol, 0.3.0 (08 §1.3).
-pub(crate) const PROTOCOL_VERSION: i32 = 3 << 8;
+pub const PROTOCOL_VERSION: i32 = 3 << 8;
 /// The detail with which Aeron and Taranis refuse a session because they have too many.
 pub(super) const SESSION_LIMIT: &str = "concurrent session limit";
 /// The maximum number of fragments read in one poll.

@@ -1,6 +1,6 @@
 //! What the typed clients of the crate `taranis` need beyond the public API.
 
-pub(crate) mod reasons;
+pub mod reasons;
 pub(super) mod replies;
 
 use taranis_runtime::{clock::Now, config::Nanos};

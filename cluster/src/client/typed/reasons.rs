@@ -5,7 +5,7 @@
 use crate::client::ClusterError;
 
 /// What precedes the reason in the error event for a rejected message.
-pub(crate) const REJECTED: &str = "the service rejected it: ";
+pub const REJECTED: &str = "the service rejected it: ";
 /// The beginnings of the reasons for a client and a consumer that no longer match the service's types.
 pub(crate) const OTHER_TYPES: &str = "this client has the types of version";
 pub(crate) const OTHER_EVENTS: &str = "this consumer has the types of version";

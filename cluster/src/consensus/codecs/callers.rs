@@ -269,7 +269,7 @@ sbe::dispatch! {
 
 impl CallerBound<'_> {
     /// Returns whether the client has no window, and the message whose answer it lacks has been applied.
-    pub(crate) const fn has_wanted(&self) -> bool {
+    pub const fn has_wanted(&self) -> bool {
         self.owner.is_none() && 0 < self.wanted && self.wanted <= self.count
     }
 
@@ -281,7 +281,7 @@ impl CallerBound<'_> {
 
 impl Bound {
     /// Returns the response that refuses `bind`.
-    pub(crate) const fn refusing(bind: &Bind, code: BindCode) -> Self {
+    pub const fn refusing(bind: &Bind, code: BindCode) -> Self {
         Self {
             cluster_session_id: bind.cluster_session_id,
             attempt: bind.attempt,
@@ -294,7 +294,7 @@ impl Bound {
     }
 
     /// Returns the response that is due once `entry` is committed.
-    pub(crate) fn confirming(
+    pub fn confirming(
         entry: &CallerBound<'_>,
         max_message_length: usize,
         supports_packs: bool,

@@ -35,7 +35,7 @@
 use taranis_runtime::sbe::{self, Schema};
 
 pub mod backup;
-pub(crate) mod callers;
+pub mod callers;
 pub mod consensus;
 pub mod digest;
 pub mod egress;
@@ -43,11 +43,11 @@ pub(crate) mod identity;
 pub mod ingress;
 pub mod log;
 pub mod mark;
-pub(crate) mod pack;
-pub(crate) mod query;
+pub mod pack;
+pub mod query;
 pub(crate) mod repair;
 pub(crate) mod resumption;
-pub(crate) mod roster;
+pub mod roster;
 pub mod service;
 pub mod session;
 pub mod snapshot;

@@ -48,7 +48,7 @@ impl PackHeader {
 
 /// A pack with at least one item, all of which are whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Pack<'a> {
+pub struct Pack<'a> {
     pub(crate) header: PackHeader,
     pub(crate) items: Items<'a>,
 }
@@ -70,7 +70,7 @@ pub(crate) struct PackBuffer {
 impl<'a> Pack<'a> {
     /// Returns whether a message claims to be a pack.
     #[inline]
-    pub(crate) fn is_pack(message: &[u8]) -> bool {
+    pub fn is_pack(message: &[u8]) -> bool {
         MessageHeader::decode(message).is_ok_and(|(it, _)| {
             it.template_id == PackHeader::TEMPLATE_ID
                 && [CLUSTER.id, LOG_SCHEMA_ID].contains(&it.schema_id)

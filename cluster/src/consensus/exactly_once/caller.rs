@@ -6,7 +6,7 @@ use crate::consensus::codecs::callers::{Bind, BindCode, Bound, CallerId};
 /// The state of a client that outlives its sessions. It has at most one pending request, and any
 /// number of plain offers.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Caller {
+pub struct Caller {
     id: Option<CallerId>,
     /// The id of this process, if it has a window.
     owner: Option<i64>,
@@ -34,7 +34,7 @@ struct Pending {
 
 /// What has become of the pending request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub enum Fate {
     /// It was not applied and never will be, so it can be sent again.
     NotApplied,
     /// It was applied, and its answer cannot be repeated.
@@ -45,20 +45,20 @@ pub(crate) enum Fate {
 
 /// The cluster has fewer of the caller's messages than it had confirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RolledBack {
+pub struct RolledBack {
     pub(crate) count: i64,
     pub(crate) confirmed: i64,
 }
 
 /// What a `Bound` reveals about the messages that were sent before the `Bind`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Settlement {
+pub struct Settlement {
     /// `None` if no request is pending, or if the request stays pending.
-    pub(crate) request: Option<Fate>,
+    pub request: Option<Fate>,
     /// Whether a plain offer was lost. If the cluster has forgotten the caller, it may have been.
-    pub(crate) has_lost_offers: bool,
+    pub has_lost_offers: bool,
     /// If set, the pending request has ended too.
-    pub(crate) rolled_back: Option<RolledBack>,
+    pub rolled_back: Option<RolledBack>,
 }
 
 impl Caller {
@@ -94,7 +94,7 @@ impl Caller {
     }
 
     /// Stops sending until a new `Bind` is answered, because the session or the term has changed.
-    pub(crate) const fn unbind(&mut self) {
+    pub const fn unbind(&mut self) {
         self.is_bound = false;
         self.attempt += 1;
         if let Some(request) = &mut self.request {
@@ -103,7 +103,7 @@ impl Caller {
     }
 
     /// Returns the request to bind this session in this term. It may be sent more than once.
-    pub(crate) fn bind(&self, leadership_term_id: i64, cluster_session_id: i64) -> Bind {
+    pub fn bind(&self, leadership_term_id: i64, cluster_session_id: i64) -> Bind {
         Bind {
             leadership_term_id,
             cluster_session_id,
@@ -117,7 +117,7 @@ impl Caller {
 
     /// Returns the number of the next message, or `None` if nothing may be sent now.
     #[inline]
-    pub(crate) const fn next_number(&self) -> Option<i64> {
+    pub const fn next_number(&self) -> Option<i64> {
         if self.is_bound {
             Some(self.sent.wrapping_add(1))
         } else {
@@ -133,14 +133,14 @@ impl Caller {
 
     /// Notes that plain offers have been sent with the next numbers.
     #[inline]
-    pub(crate) const fn on_offers(&mut self, count: usize) {
+    pub const fn on_offers(&mut self, count: usize) {
         self.sent = self.sent.wrapping_add(count as i64);
         self.last_offer = self.sent;
     }
 
     /// Notes that a request has been sent with the next number.
     #[inline]
-    pub(crate) const fn on_request(&mut self) {
+    pub const fn on_request(&mut self) {
         self.sent = self.sent.wrapping_add(1);
         self.request = Some(Pending {
             number: self.sent,
@@ -150,7 +150,7 @@ impl Caller {
 
     /// Notes that the pending request has its answer.
     #[inline]
-    pub(crate) const fn on_answer(&mut self) {
+    pub const fn on_answer(&mut self) {
         if let Some(request) = self.request.take() {
             self.confirmed = request.number;
         }
@@ -158,12 +158,12 @@ impl Caller {
 
     /// Gives up the pending request, which is then applied once or not at all.
     #[inline]
-    pub(crate) const fn abandon_request(&mut self) {
+    pub const fn abandon_request(&mut self) {
         self.request = None;
     }
 
     /// Returns whether a request has been sent and lacks its answer.
-    pub(crate) const fn has_request(&self) -> bool {
+    pub const fn has_request(&self) -> bool {
         self.request.is_some()
     }
 
@@ -178,13 +178,13 @@ impl Caller {
     }
 
     /// Returns whether a `Repeated` message with this attempt concerns the pending request.
-    pub(crate) fn wants(&self, attempt: i64) -> bool {
+    pub fn wants(&self, attempt: i64) -> bool {
         attempt == self.attempt && self.request.is_some_and(|it| it.is_wanted)
     }
 
     /// Takes the response to a `Bind`, and returns `None` if it is stale. After a refusal, the
     /// caller is still unbound and makes a new attempt.
-    pub(crate) fn on_bound(&mut self, bound: &Bound) -> Option<Settlement> {
+    pub fn on_bound(&mut self, bound: &Bound) -> Option<Settlement> {
         if self.is_bound || bound.attempt != self.attempt {
             return None;
         }

@@ -19,7 +19,7 @@ const PART_MAX: usize = 1_024;
 
 /// The answers of one service to all callers. Once its buffers have grown, it does not allocate.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KeptAnswers {
+pub struct KeptAnswers {
     callers: Directory<Recent>,
     /// The session and the log position of the latest message, while its answers are being kept.
     current: Option<(i64, i64)>,
@@ -83,7 +83,7 @@ impl Recent {
 impl KeptAnswers {
     /// Counts the message of `session` that ends at `position`, before the service handles it.
     #[inline]
-    pub(crate) fn on_message(&mut self, session: i64, position: i64) {
+    pub fn on_message(&mut self, session: i64, position: i64) {
         if let Some(caller) = self.callers.of_session_mut(session) {
             caller.count = caller.count.wrapping_add(1);
             caller.data.begin();
@@ -95,7 +95,7 @@ impl KeptAnswers {
     /// Keeps what the service offers to `session` at log position `position`, if that is the
     /// position of the session's own message. `kind` is not `End`.
     #[inline]
-    pub(crate) fn on_offer(&mut self, session: i64, position: i64, kind: AnswerKind, bytes: &[u8]) {
+    pub fn on_offer(&mut self, session: i64, position: i64, kind: AnswerKind, bytes: &[u8]) {
         self.offered = None;
         if self.current == Some((session, position)) {
             self.keep(session, kind == AnswerKind::Rejection, bytes);
@@ -119,12 +119,12 @@ impl KeptAnswers {
 
     /// Notes that the last offer was refused, so that its repetition is not kept too.
     #[cold]
-    pub(crate) fn on_refused(&mut self) {
+    pub fn on_refused(&mut self) {
         self.refused.extend(self.offered.take());
     }
 
     /// Moves a caller to its new session. A container that lacked the caller learns it here.
-    pub(crate) fn on_bound(&mut self, entry: &CallerBound<'_>) {
+    pub fn on_bound(&mut self, entry: &CallerBound<'_>) {
         let known = self.callers.remove(entry.caller);
         let recent = known.filter(|it| it.count == entry.count).map(|it| it.data);
         self.add(entry.cluster_session_id, entry.caller, entry.count, recent);
@@ -135,16 +135,13 @@ impl KeptAnswers {
         self.callers.bind(session, Entry { id, count, data });
     }
 
-    pub(crate) fn on_gone(&mut self, caller: CallerId) {
+    /// Forgets the outcomes of a caller that is gone.
+    pub fn on_gone(&mut self, caller: CallerId) {
         self.callers.remove(caller);
     }
 
     /// Returns the kept answers to the message with this number of the caller of `session`.
-    pub(crate) fn answers(
-        &self,
-        session: i64,
-        number: i64,
-    ) -> impl Iterator<Item = (AnswerKind, &[u8])> {
+    pub fn answers(&self, session: i64, number: i64) -> impl Iterator<Item = (AnswerKind, &[u8])> {
         let kept = self.callers.of_session(session).and_then(|caller| {
             let age = usize::try_from(caller.count.checked_sub(number)?).ok()?;
             caller.data.of_age(age)
@@ -161,7 +158,7 @@ impl KeptAnswers {
     }
 
     /// Returns the snapshot records. Each caller has at least one.
-    pub(crate) fn snapshot(&self) -> impl Iterator<Item = AnswersRecord<'_>> {
+    pub fn snapshot(&self) -> impl Iterator<Item = AnswersRecord<'_>> {
         self.callers.iter().flat_map(|(session, caller)| {
             (0..MESSAGES_MAX).rev().flat_map(move |age| {
                 let kept = caller.data.of_age(age).unwrap_or_default();
@@ -177,7 +174,8 @@ impl KeptAnswers {
         })
     }
 
-    pub(crate) fn load(&mut self, record: &AnswersRecord<'_>) {
+    /// Restores a caller's outcomes from a snapshot.
+    pub fn load(&mut self, record: &AnswersRecord<'_>) {
         let session = record.cluster_session_id;
         if self.callers.of_session(session).is_none() {
             self.add(session, record.caller, record.number.wrapping_sub(1), None);

@@ -18,7 +18,7 @@
 //! | `kept` | [`KeptAnswers`], the latest answers of a service | `service/repeats.rs` |
 //! | `outcomes` | [`KeptOutcomes`], what a client with a window has yet to receive | `service/repeats.rs` |
 //!
-//! `model_test/callers` drives `caller`, `table` and `kept` through random faults.
+//! The model test in `taranis-sim` drives `caller`, `table` and `kept` through random faults.
 
 mod caller;
 mod directory;
@@ -26,7 +26,7 @@ mod kept;
 mod outcomes;
 mod table;
 
-pub(crate) use caller::{Caller, Fate, RolledBack};
-pub(crate) use kept::KeptAnswers;
+pub use caller::{Caller, Fate, RolledBack, Settlement};
+pub use kept::KeptAnswers;
 pub(crate) use outcomes::{KeptOutcomes, Outcome};
-pub(crate) use table::{Change, FIRST_SECRET_ID, Table, TornEntry};
+pub use table::{Binding, Change, FIRST_SECRET_ID, Grant, Table, TornEntry};

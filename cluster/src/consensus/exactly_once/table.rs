@@ -11,7 +11,7 @@ type Callers = Directory<Holder>;
 /// The lowest secret session id, which is also the size of the range of secret ids. The upper half
 /// of the positive numbers stays free, because a leader that uses sequential ids continues after
 /// the highest id in the log.
-pub(crate) const FIRST_SECRET_ID: i64 = 1 << 61;
+pub const FIRST_SECRET_ID: i64 = 1 << 61;
 
 /// Who may use a caller.
 #[derive(Clone, Debug)]
@@ -43,16 +43,18 @@ impl Holder {
 
 /// What an entry of the log does to the table.
 #[derive(Clone, Debug)]
-pub(crate) enum Change {
+pub enum Change {
     /// Messages of this session, and their number.
     Messages(i64, i64),
+    /// A session is bound to a caller.
     Bound(Box<Binding>),
+    /// A caller is forgotten.
     Gone(CallerId),
 }
 
 /// A caller and the session that it is bound to.
 #[derive(Clone, Debug)]
-pub(crate) struct Binding {
+pub struct Binding {
     session: i64,
     caller: CallerId,
     count: i64,
@@ -61,9 +63,9 @@ pub(crate) struct Binding {
 
 /// A leader's consent to a `Bind`.
 #[derive(Debug)]
-pub(crate) struct Grant {
+pub struct Grant {
     /// The caller's former session. Its close event must be appended before the binding.
-    pub(crate) former_session: Option<i64>,
+    pub former_session: Option<i64>,
     binding: Binding,
 }
 
@@ -72,7 +74,7 @@ pub(crate) struct Grant {
 /// A follower applies the log with [`Self::apply`]. A leader, which does not read its log, reports
 /// what it appends and what is committed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Table {
+pub struct Table {
     /// The callers as of the position that this member has applied.
     applied: Callers,
     /// The callers as of the end of this leader's log, once it has appended a change.
@@ -86,7 +88,7 @@ pub(crate) struct Table {
 
 /// Watches the fragments of one poll of the log for the end of a torn entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TornEntry {
+pub enum TornEntry {
     /// There is none, or a later leader has overwritten it.
     None,
     /// It ends at this position.
@@ -99,7 +101,7 @@ impl TornEntry {
     /// Notes a fragment that ends at `position`, and returns whether it completes the entry. The
     /// poll must then end, and be reported with [`Table::on_polled`].
     #[inline]
-    pub(crate) fn ends_with(&mut self, is_first_fragment: bool, position: i64) -> bool {
+    pub fn ends_with(&mut self, is_first_fragment: bool, position: i64) -> bool {
         let Self::Awaited(end) = *self else {
             return false;
         };
@@ -113,7 +115,8 @@ impl TornEntry {
 }
 
 impl Change {
-    pub(crate) fn bound(entry: &CallerBound<'_>) -> Self {
+    /// Returns the change that a `CallerBound` entry makes.
+    pub fn bound(entry: &CallerBound<'_>) -> Self {
         Self::Bound(Box::new(Binding {
             session: entry.cluster_session_id,
             caller: entry.caller,
@@ -158,7 +161,7 @@ impl Binding {
 
 impl Grant {
     /// Returns the log entry that carries out `bind`.
-    pub(crate) fn entry(&self, bind: &Bind) -> CallerBound<'_> {
+    pub fn entry(&self, bind: &Bind) -> CallerBound<'_> {
         CallerBound {
             cluster_session_id: self.binding.session,
             caller: self.binding.caller,
@@ -181,17 +184,18 @@ impl Table {
         self.latest().len()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Returns whether the table has no caller.
+    pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// Returns the latest session of each caller.
-    pub(crate) fn sessions(&self) -> impl Iterator<Item = i64> {
+    pub fn sessions(&self) -> impl Iterator<Item = i64> {
         self.latest().iter().map(|(session, _)| session)
     }
 
     /// Returns the caller whose latest session this is.
-    pub(crate) fn caller_of(&self, session: i64) -> Option<CallerId> {
+    pub fn caller_of(&self, session: i64) -> Option<CallerId> {
         self.latest().of_session(session).map(|caller| caller.id)
     }
 
@@ -203,7 +207,7 @@ impl Table {
 
     /// Returns the number that a session's next message must have, if the session is bound.
     #[inline]
-    pub(crate) fn next_number(&self, session: i64) -> Option<i64> {
+    pub fn next_number(&self, session: i64) -> Option<i64> {
         let caller = self.latest().of_session(session)?;
         Some(caller.count.wrapping_add(1))
     }
@@ -213,7 +217,7 @@ impl Table {
     ///
     /// # Errors
     /// Returns the code with which to refuse it.
-    pub(crate) fn judge(
+    pub fn judge(
         &self,
         bind: &Bind,
         principal: &[u8],
@@ -253,20 +257,20 @@ impl Table {
 
     /// Applies an entry that was read from the log.
     #[inline]
-    pub(crate) fn apply(&mut self, change: &Change) {
+    pub fn apply(&mut self, change: &Change) {
         change.apply_to(&mut self.applied);
     }
 
     /// Notes an entry that this leader has appended at `place`.
     #[inline]
-    pub(crate) fn on_appended(&mut self, place: Range<i64>, change: Change) {
+    pub fn on_appended(&mut self, place: Range<i64>, change: Change) {
         change.apply_to(self.appended.get_or_insert_with(|| self.applied.clone()));
         self.uncommitted.push_back((place, change));
     }
 
     /// Applies this leader's entries up to the commit position.
     #[inline]
-    pub(crate) fn commit(&mut self, position: i64) {
+    pub fn commit(&mut self, position: i64) {
         while let Some((place, change)) = self.uncommitted.front()
             && place.end <= position
         {
@@ -276,7 +280,7 @@ impl Table {
     }
 
     /// Undoes what this member has appended after `position`, from which it will read the log.
-    pub(crate) fn roll_back(&mut self, position: i64) {
+    pub fn roll_back(&mut self, position: i64) {
         self.commit(position);
         self.appended = None;
         if let Some((place, change)) = self.uncommitted.drain(..).next() {
@@ -285,20 +289,20 @@ impl Table {
     }
 
     /// Notes that this member leads. It has read its whole log, so a torn entry stays incomplete.
-    pub(crate) fn lead(&mut self) {
+    pub fn lead(&mut self) {
         self.torn = None;
     }
 
     /// Returns the watcher for the next poll of the log.
     #[inline]
-    pub(crate) fn torn_entry(&self) -> TornEntry {
+    pub fn torn_entry(&self) -> TornEntry {
         let end = self.torn.as_ref().map(|(end, _)| *end);
         end.map_or(TornEntry::None, TornEntry::Awaited)
     }
 
     /// Takes back the watcher after a poll of the log.
     #[inline]
-    pub(crate) fn on_polled(&mut self, watcher: TornEntry) {
+    pub fn on_polled(&mut self, watcher: TornEntry) {
         if let Some((_, change)) = self
             .torn
             .take_if(|(end, _)| watcher != TornEntry::Awaited(*end))
@@ -309,7 +313,7 @@ impl Table {
     }
 
     /// Returns the snapshot records, as of the position that this member has applied.
-    pub(crate) fn snapshot(&self) -> impl Iterator<Item = CallerRecord<'_>> {
+    pub fn snapshot(&self) -> impl Iterator<Item = CallerRecord<'_>> {
         self.applied.iter().map(|(session, caller)| CallerRecord {
             cluster_session_id: session,
             caller: caller.id,
@@ -319,7 +323,8 @@ impl Table {
         })
     }
 
-    pub(crate) fn load(&mut self, record: &CallerRecord<'_>) {
+    /// Restores a caller from a snapshot.
+    pub fn load(&mut self, record: &CallerRecord<'_>) {
         let entry = Entry {
             id: record.caller,
             count: record.count,

@@ -34,13 +34,14 @@ use super::{Claim, Identity};
 
 /// How far a member has come in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Footing {
+pub enum Footing {
     /// Its files are missing. They may have an identity, and may come back.
     LacksData,
     /// It has never had a term.
     New,
     /// It is in an election, or recovers.
     Unsettled,
+    /// It leads or follows.
     Settled,
 }
 
@@ -48,7 +49,7 @@ pub(crate) enum Footing {
 /// on-disk state: no identity, a proposed one or a confirmed one. This type does no I/O and reads
 /// no clock.
 #[derive(Clone, Debug)]
-pub(crate) struct Agreement {
+pub struct Agreement {
     own_id: i32,
     others: Vec<Other>,
     /// How long the claim of a silent member is remembered.
@@ -63,7 +64,8 @@ struct Other {
 }
 
 impl Agreement {
-    pub(crate) fn new(own_id: i32, members: &[i32], timeout_ns: i64) -> Self {
+    /// Begins an agreement between `members`.
+    pub fn new(own_id: i32, members: &[i32], timeout_ns: i64) -> Self {
         let others = members.iter().filter(|id| **id != own_id);
         Self {
             own_id,
@@ -84,7 +86,7 @@ impl Agreement {
     }
 
     /// Records a member's on-disk claim. Returns `false` if the id is not that of another member.
-    pub(crate) fn hear(&mut self, member_id: i32, claim: Claim, now_ns: i64) -> bool {
+    pub fn hear(&mut self, member_id: i32, claim: Claim, now_ns: i64) -> bool {
         let other = self.others.iter_mut().find(|other| other.id == member_id);
         other
             .map(|it| it.last_claim = Some((claim, now_ns)))
@@ -94,7 +96,7 @@ impl Agreement {
     /// Returns an identity that differs from `theirs`: this member's own or its proposal, or, if it has
     /// neither, one that another member has confirmed. A message carrying `theirs` must then be ignored
     /// (rules 5, 6).
-    pub(crate) fn conflict(&self, own: Claim, theirs: Identity) -> Option<Identity> {
+    pub fn conflict(&self, own: Claim, theirs: Identity) -> Option<Identity> {
         match own {
             Claim::Confirmed(ours) | Claim::Proposed(ours) => (ours != theirs).then_some(ours),
             Claim::None => self.confirmed().find(|other| *other != theirs),
@@ -113,7 +115,7 @@ impl Agreement {
 
     /// Returns the claim that the member must store in place of `own`, if any. The member must
     /// neither send a claim nor call this again until that write is on disk.
-    pub(crate) fn next(
+    pub fn next(
         &mut self,
         own: Claim,
         footing: Footing,

@@ -14,12 +14,12 @@ mod trailer;
 
 use std::{fmt, num::NonZeroU64};
 
-pub(crate) use agreement::{Agreement, Footing};
+pub use agreement::{Agreement, Footing};
 pub(crate) use trailer::Trailer;
 
 /// The identity of a cluster. On the wire, zero stands for none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Identity(NonZeroU64);
+pub struct Identity(NonZeroU64);
 
 impl Identity {
     pub(crate) fn new(value: u64) -> Option<Self> {
@@ -27,7 +27,7 @@ impl Identity {
     }
 
     /// Makes an identity from any random number.
-    pub(crate) fn drawn(random: u64) -> Self {
+    pub fn drawn(random: u64) -> Self {
         Self(NonZeroU64::new(random).unwrap_or(NonZeroU64::MIN))
     }
 
@@ -51,7 +51,7 @@ impl fmt::Display for Identity {
 ///
 /// A static member on a backup's files has its identity, because it may be joining that very cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Origin(pub(crate) Option<Identity>);
+pub struct Origin(pub(crate) Option<Identity>);
 
 /// How an identity has replaced another after an accepted loss (09 §19.4 I 12).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub(crate) struct Succession {
 
 /// A member's on-disk state in the agreement on the cluster identity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Claim {
+pub enum Claim {
     /// The member knows no identity.
     #[default]
     None,
@@ -81,7 +81,8 @@ impl Claim {
         }
     }
 
-    pub(crate) const fn confirmed(self) -> Option<Identity> {
+    /// Returns the identity if it is confirmed.
+    pub const fn confirmed(self) -> Option<Identity> {
         match self {
             Self::Confirmed(identity) => Some(identity),
             Self::None | Self::Proposed(_) => None,

@@ -15,7 +15,7 @@ const URGENT_BYTES_MAX: i64 = 32 << 10;
 
 /// The limits on the time between `CommitPosition` messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CommitPacing {
+pub struct CommitPacing {
     /// The minimum interval between two messages.
     gap_ns: i64,
     /// The longest time for which a position is held back.

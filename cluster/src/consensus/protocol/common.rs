@@ -27,34 +27,35 @@ use taranis_runtime::retry_backoff::RetryBackoff;
 
 /// The state recovered from the node's files at startup, before the first election step.
 #[derive(Clone, Debug)]
-pub(crate) struct Recovered {
+pub struct Recovered {
     /// The contents of `node-state.dat`, if the file exists: the candidate term, and the entry that
     /// Taranis adds for a lost-data flag, a commit position and a truncation in progress.
-    pub(crate) node_state: Option<(TermProposed, NodeStateEntry)>,
+    pub node_state: Option<(TermProposed, NodeStateEntry)>,
     /// The term history: the `TERM` entries of the recording log.
-    pub(crate) term_history: TermHistory,
+    pub term_history: TermHistory,
     /// The id of the log recording, if a `TERM` entry names one.
-    pub(crate) recording_id: Option<i64>,
+    pub recording_id: Option<i64>,
     /// The start position of the log recording.
-    pub(crate) log_start: i64,
+    pub log_start: i64,
     /// The end of the log recording, or the newest snapshot's position if there is no recording.
-    pub(crate) append: Recorded,
+    pub append: Recorded,
     /// The position of the newest valid snapshot, or 0 if there is none.
-    pub(crate) snapshot: i64,
+    pub snapshot: i64,
     /// The leadership term id of the newest valid snapshot, or -1 if there is none.
-    pub(crate) snapshot_term: i64,
+    pub snapshot_term: i64,
     /// The position from which the log may be damaged, because the machine lost power before that
     /// data was synced.
-    pub(crate) doubtful_from: Option<i64>,
+    pub doubtful_from: Option<i64>,
     /// The term of the snapshot from which an operator has restarted the log (09 §19.4 S 5).
-    pub(crate) seed_term: Option<i64>,
+    pub seed_term: Option<i64>,
 }
 
 /// This node's view of one member. The member's reported log position is kept separately, in a
 /// [`FollowerProgress`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct MemberRecord {
-    pub(crate) id: i32,
+pub struct MemberRecord {
+    /// The member's id.
+    pub id: i32,
     /// The member's vote: the term, and whether the vote was granted.
     pub(crate) vote: Option<(i64, bool)>,
     /// The time of the last message from the member.
@@ -82,7 +83,8 @@ pub(crate) struct MemberRecord {
     pub(super) counts_from_ns: i64,
     /// The time until which a link that has healed may still deliver the member's old reports.
     pub(super) backlog_until_ns: i64,
-    pub(crate) catchup: Catchup,
+    /// The state of its catch-up replay.
+    pub catchup: Catchup,
     /// The time since which the member has been sending `AppendPosition` to this node, although
     /// this node is not the leader.
     pub(crate) misdirected_since_ns: Option<i64>,
@@ -101,7 +103,8 @@ pub(crate) struct MemberRecord {
 /// The state of a member's catch-up replay from this leader. Once the member has requested one, all
 /// positions that it reports refer to this leader's log, until it canvasses again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Catchup {
+pub enum Catchup {
+    /// The member has requested none.
     NotRequested,
     /// The replay is running.
     Replaying,
@@ -113,7 +116,8 @@ pub(crate) enum Catchup {
 }
 
 impl Catchup {
-    pub(crate) const fn has_replay(self) -> bool {
+    /// Returns whether the replay still runs.
+    pub const fn has_replay(self) -> bool {
         matches!(self, Self::Replaying | Self::Leaving)
     }
 }
@@ -131,14 +135,15 @@ pub(crate) enum Startup {
 /// it.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
-pub(crate) struct Common {
+pub struct Common {
     pub(crate) own: usize,
-    pub(crate) members: Vec<MemberRecord>,
+    /// What this member knows of each member, itself included.
+    pub members: Vec<MemberRecord>,
     pub(super) roles: Roles,
     /// The progress of a standby's replay.
     pub(super) replay_progress: Progress,
     /// The latest report from each member since this node last entered `CANVASS`.
-    pub(crate) evidence: Vec<Option<FollowerProgress>>,
+    pub evidence: Vec<Option<FollowerProgress>>,
     pub(crate) term_history: TermHistory,
     pub(crate) recording_id: Option<i64>,
     pub(crate) log_start: i64,
@@ -163,7 +168,7 @@ pub(crate) struct Common {
     /// The last term in which this node voted for another member.
     pub(crate) voted_term: Option<i64>,
     /// The current leadership term id, as in Aeron's `Election`.
-    pub(crate) leadership_term_id: i64,
+    pub leadership_term_id: i64,
     /// The term of the last `NewLeadershipTermEvent` consumed. Java's consensus module uses this as
     /// its `leadershipTermId` during catch-up.
     pub(crate) consumed_term: i64,
@@ -233,7 +238,7 @@ impl Common {
     /// Panics if `settings.member_id` is not in `settings.members`. This is checked when the
     /// settings are read.
     #[must_use]
-    pub(crate) fn start(settings: &Settings, recovered: Recovered, now_ns: i64) -> (Self, State) {
+    pub fn start(settings: &Settings, recovered: Recovered, now_ns: i64) -> (Self, State) {
         let own = settings
             .members
             .iter()
@@ -332,7 +337,7 @@ impl Common {
 
     /// Returns the highest log position known to be committed since the node started.
     #[must_use]
-    pub(crate) const fn commit(&self) -> i64 {
+    pub const fn commit(&self) -> i64 {
         self.commit
     }
 
@@ -357,7 +362,7 @@ impl Common {
 
     /// Returns whether this node is impaired: it may have lost votes or log data (09 §19.4 D).
     #[must_use]
-    pub(crate) const fn is_impaired(&self) -> bool {
+    pub const fn is_impaired(&self) -> bool {
         self.impaired.is_some()
     }
 
@@ -367,7 +372,7 @@ impl Common {
     }
 
     /// Returns how far this node has come, if it `has_role` as a leader or a follower or has none.
-    pub(crate) fn footing(&self, has_role: bool) -> Footing {
+    pub fn footing(&self, has_role: bool) -> Footing {
         if self.lacks_data() {
             Footing::LacksData
         } else if self.is_new() {
@@ -428,7 +433,8 @@ impl Common {
         }
     }
 
-    pub(crate) fn index_of(&self, id: i32) -> Option<usize> {
+    /// Returns the index in `members` of the member with this id.
+    pub fn index_of(&self, id: i32) -> Option<usize> {
         let index = self.members.iter().position(|member| member.id == id);
         index.filter(|_| id != MemberRecord::VACANT)
     }

@@ -51,22 +51,22 @@ impl Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeStateEntry {
     /// Whether the node may have lost votes or log data.
-    pub(crate) impaired: bool,
+    pub impaired: bool,
     /// The first term whose `TERM` entry this node wrote under `Rules::Strict` (the rules for a
     /// cluster without Java members), or -1 if none.
-    pub(crate) strict_from: i64,
+    pub strict_from: i64,
     /// A commit position that the node has seen, below which it refuses to truncate its log even
     /// after a restart. An outdated value is harmless.
-    pub(crate) commit: i64,
+    pub commit: i64,
     /// The service version that the log has activated up to `commit`, or 0 (09 §19.4 Y 6).
-    pub(crate) service_version: u16,
+    pub service_version: u16,
     /// The log truncation in progress, if any.
-    pub(crate) truncation: Option<Truncation>,
+    pub truncation: Option<Truncation>,
 }
 
 impl NodeStateEntry {
     /// The values assumed if the file has no such entry: the node has lost nothing.
-    pub(crate) const ABSENT: Self = Self {
+    pub const ABSENT: Self = Self {
         impaired: false,
         strict_from: -1,
         commit: 0,
@@ -84,11 +84,11 @@ impl NodeStateEntry {
 
 /// A truncation of the log (spec 09 §19.4 R).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Truncation {
+pub struct Truncation {
     /// The position to truncate to.
-    pub(crate) to: i64,
+    pub to: i64,
     /// The member's last term when the truncation was decided.
-    pub(crate) term: i64,
+    pub term: i64,
 }
 
 /// Where the log is read from.
@@ -361,21 +361,21 @@ pub enum Report {
 
 /// The effects of one step, in order. The list is reused, so that a step does not allocate.
 #[derive(Debug, Default)]
-pub(crate) struct Effects {
+pub struct Effects {
     list: Vec<Effect>,
 }
 
 impl Effects {
     /// Creates an empty list with capacity for one step in a cluster of `members` members.
     #[must_use]
-    pub(crate) fn with_room_for(members: usize) -> Self {
+    pub fn with_room_for(members: usize) -> Self {
         Self {
             list: Vec::with_capacity(16 + 4 * members),
         }
     }
 
     /// Removes the effects and returns them in order.
-    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Effect> + '_ {
+    pub fn drain(&mut self) -> impl Iterator<Item = Effect> + '_ {
         self.list.drain(..)
     }
 

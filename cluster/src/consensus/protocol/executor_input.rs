@@ -10,7 +10,7 @@ use crate::consensus::{
 
 /// An input to an election step.
 #[derive(Clone, Debug)]
-pub(crate) enum ExecutorInput {
+pub enum ExecutorInput {
     /// A duty cycle.
     Tick,
     /// Another member's message, whose application version has been checked.
@@ -31,16 +31,21 @@ pub(crate) enum ExecutorInput {
     /// The executor appends nothing after `log_position`, and repeats the input until the leader has
     /// stepped down or the transfer is cancelled.
     HandOver {
+        /// The successor, if one is named.
         to: Option<i32>,
+        /// The end of the log.
         log_position: i64,
     },
     /// The member has resumed after a pause of this length, which its clock excludes.
     Resumed {
+        /// The length of the pause.
         paused_ns: i64,
     },
     /// The completion of `Effect::AppendTermEvent`. The event ends at the log position `end`.
     TermEventAppended {
+        /// The ticket of the effect.
         ticket: Ticket,
+        /// The position after the event.
         end: i64,
     },
     /// The leader has just appended to its log, so its followers are about to be woken.
@@ -53,6 +58,7 @@ pub(crate) enum ExecutorInput {
     Abstain,
     /// The frames of an abstaining member's log are wrong or lost from this position on (09 §19.4 V 7, V 8).
     Misframed {
+        /// The position of the bad frame.
         position: i64,
     },
     /// No member could confirm the tail of an abstaining member's log, and none needs it (09 §19.4 D 5).
@@ -71,5 +77,6 @@ pub(crate) enum ExecutorInput {
     Resigned(Resignation),
     /// A message whose trailer has this stamp. A node with a roster gets all messages this way.
     Stamped(Option<RosterVersion>, Packet),
+    /// An input that concerns the roster.
     Roster(Box<RosterInput>),
 }

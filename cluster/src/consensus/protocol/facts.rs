@@ -6,51 +6,53 @@ use crate::consensus::{recorded::Recorded, rules::Rules};
 
 /// The election's settings, which are fixed for the life of a node. Durations are in nanoseconds.
 #[derive(Clone, Debug)]
-pub(crate) struct Settings {
+pub struct Settings {
     /// This member's id, which must be in `members`.
-    pub(crate) member_id: i32,
+    pub member_id: i32,
     /// The ids of all members, in ascending order.
-    pub(crate) members: Vec<i32>,
+    pub members: Vec<i32>,
     /// The consensus rules: Aeron's original ones or a stricter set. They must be the same on all
     /// members.
-    pub(crate) rules: Rules,
+    pub rules: Rules,
     /// The only member that may become a candidate (`aeron.cluster.appointed.leader.id`).
-    pub(crate) appointed_leader: Option<i32>,
+    pub appointed_leader: Option<i32>,
     /// Whether to trust this node's state for one start, although its files look new or incomplete
     /// (spec 09 §19.4 D).
     ///
     /// This is needed to start a new cluster without all of its members. Never leave it set: the
     /// node would also be trusted after its disk had been replaced.
-    pub(crate) bootstrap: bool,
+    pub bootstrap: bool,
     /// How long a leader may be silent before it is presumed lost (`leaderHeartbeatTimeout`).
-    pub(crate) leader_heartbeat_timeout_ns: i64,
+    pub leader_heartbeat_timeout_ns: i64,
     /// The interval between heartbeats (`leaderHeartbeatInterval`).
-    pub(crate) leader_heartbeat_interval_ns: i64,
+    pub leader_heartbeat_interval_ns: i64,
     /// How long the first canvass waits for all members (`startupCanvassTimeout`).
-    pub(crate) startup_canvass_timeout_ns: i64,
+    pub startup_canvass_timeout_ns: i64,
     /// How long a ballot may last (`electionTimeout`).
-    pub(crate) election_timeout_ns: i64,
+    pub election_timeout_ns: i64,
     /// The interval between canvass messages (`electionStatusInterval`).
-    pub(crate) election_status_interval_ns: i64,
+    pub election_status_interval_ns: i64,
     /// The distance in bytes from the end of a catch-up at which the live destination is added:
     /// min(term length / 4, 32 MiB).
-    pub(crate) live_join_window: i64,
+    pub live_join_window: i64,
     /// The application version, which is sent in `NewLeadershipTerm`.
-    pub(crate) app_version: i32,
+    pub app_version: i32,
     /// Whether a doubtful tail is compared with other copies. It is then cut off only after
     /// `ExecutorInput::TailUnconfirmed`.
-    pub(crate) compares_tail: bool,
+    pub compares_tail: bool,
     /// If this node has found data missing, the position up to which it knows that data to be committed
     /// (spec 09 §19.4 A).
-    pub(crate) missing_data: Option<i64>,
-    pub(crate) commit_pacing: CommitPacing,
-    pub(crate) first_source: FirstSource,
+    pub missing_data: Option<i64>,
+    /// When a leader sends a new commit position.
+    pub commit_pacing: CommitPacing,
+    /// What an empty member fetches first.
+    pub first_source: FirstSource,
 }
 
 impl Settings {
     /// Creates settings with Aeron's defaults (spec 09 §0.1) for member `member_id` of `members`.
     #[must_use]
-    pub(crate) fn new(member_id: i32, mut members: Vec<i32>) -> Self {
+    pub fn new(member_id: i32, mut members: Vec<i32>) -> Self {
         members.sort_unstable();
         members.dedup();
         Self {
@@ -83,31 +85,31 @@ impl Settings {
 
 /// The state of the follower's log image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Image {
+pub struct Image {
     /// The position received so far.
-    pub(crate) position: i64,
+    pub position: i64,
     /// Whether the image has been closed.
-    pub(crate) closed: bool,
+    pub closed: bool,
     /// Whether the image ended at the leader's end of stream.
-    pub(crate) end_of_stream: bool,
+    pub end_of_stream: bool,
 }
 
 /// The read-only inputs of an election step, which the consensus module samples once per duty
 /// cycle.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct StepInputs<'a> {
+pub struct StepInputs<'a> {
     /// The election's settings.
-    pub(crate) settings: &'a Settings,
+    pub settings: &'a Settings,
     /// The time on the monotonic clock.
-    pub(crate) now_ns: i64,
+    pub now_ns: i64,
     /// The cluster time, which is sent in `NewLeadershipTerm`.
-    pub(crate) timestamp: i64,
+    pub timestamp: i64,
     /// Random bits, fresh for every step.
-    pub(crate) random: u64,
+    pub random: u64,
     /// The position of the log recording: its counter, or its stop position if it is not active.
-    pub(crate) recorded: Recorded,
+    pub recorded: Recorded,
     /// The position up to which the consensus module has consumed the log.
-    pub(crate) applied: i64,
+    pub applied: i64,
     /// A follower's log image, once the follower has subscribed and joined.
-    pub(crate) image: Option<Image>,
+    pub image: Option<Image>,
 }

@@ -19,32 +19,32 @@ use crate::consensus::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestVote {
     /// The last term in the candidate's recording log.
-    pub(crate) log_leadership_term_id: i64,
+    pub log_leadership_term_id: i64,
     /// The candidate's recorded log position.
-    pub(crate) log_position: i64,
+    pub log_position: i64,
     /// The term of the candidacy.
-    pub(crate) candidate_term_id: i64,
+    pub candidate_term_id: i64,
     /// The sender's member id.
-    pub(crate) candidate_member_id: i32,
+    pub candidate_member_id: i32,
     /// The sender's protocol version, which distinguishes Taranis from Java.
-    pub(crate) protocol_version: i32,
+    pub protocol_version: i32,
 }
 
 /// The response to a vote request (template 52).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Vote {
     /// The term that the vote applies to.
-    pub(crate) candidate_term_id: i64,
+    pub candidate_term_id: i64,
     /// The last term in the voter's recording log.
-    pub(crate) log_leadership_term_id: i64,
+    pub log_leadership_term_id: i64,
     /// The voter's recorded log position.
-    pub(crate) log_position: i64,
+    pub log_position: i64,
     /// The candidate's member id.
-    pub(crate) candidate_member_id: i32,
+    pub candidate_member_id: i32,
     /// The voter's member id.
-    pub(crate) follower_member_id: i32,
+    pub follower_member_id: i32,
     /// Whether the vote is granted.
-    pub(crate) vote: bool,
+    pub vote: bool,
 }
 
 impl NewLeadershipTerm {
@@ -83,11 +83,11 @@ pub const APPEND_POSITION_FLAG_CATCHUP: u8 = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CatchupPosition {
     /// The leader's term.
-    pub(crate) leadership_term_id: i64,
+    pub leadership_term_id: i64,
     /// Where the replay has to start.
-    pub(crate) log_position: i64,
+    pub log_position: i64,
     /// The sender's member id.
-    pub(crate) follower_member_id: i32,
+    pub follower_member_id: i32,
 }
 
 /// A message that may be sent, because it was built from proof that what it reports is on disk.
@@ -127,7 +127,7 @@ pub struct Proven<T>(T);
 impl<T> Proven<T> {
     /// Returns the message to encode.
     #[must_use]
-    pub(crate) const fn message(&self) -> &T {
+    pub const fn message(&self) -> &T {
         &self.0
     }
 }

@@ -68,23 +68,28 @@ mod turn;
 mod voters;
 mod waiver;
 
-pub(crate) use commit_pacing::CommitPacing;
-pub(crate) use common::{Common, Recovered};
+pub use commit_pacing::CommitPacing;
+pub use common::{Catchup, Common, MemberRecord, Recovered};
 pub(crate) use deadlines::Deadlines;
 pub use edges::Code;
-pub use effect::{Effect, Fatal, NodeStateEntry, Report, Role, Source, Ticket, To};
-pub(crate) use effect::{Effects, Truncation};
-pub(crate) use executor_input::ExecutorInput;
-pub(crate) use facts::{Image, Settings, StepInputs};
+pub use effect::{
+    Effect, Effects, Fatal, NodeStateEntry, Report, Role, Source, Ticket, To, Truncation,
+};
+pub use executor_input::ExecutorInput;
+pub use facts::{Image, Settings, StepInputs};
 pub use message::{
     APPEND_POSITION_FLAG_CATCHUP, AppendPosition, CanvassPosition, CatchupPosition, CommitPosition,
     Message, NewLeadershipTerm, Proven, RequestVote, StopCatchup, UnsentMessage, Vote,
 };
-pub(crate) use packet::Packet;
+pub use packet::Packet;
 pub use reason::Reason;
-pub(crate) use restore::{FirstSource, Install};
+pub use restore::FirstSource;
+pub(crate) use restore::Install;
 pub(crate) use state::Stage;
-pub(crate) use state::{Closed, Following, Leading, State};
-pub(crate) use step::Outcome;
-pub(crate) use step::step;
-pub(crate) use voters::RosterInput;
+pub use state::{
+    CandidateBallot, Canvass, Closed, FollowerCatchup, FollowerLogInit, FollowerLogReplication,
+    FollowerReplay, Following, Init, Joining, LeaderInit, LeaderLogReplication, LeaderReady,
+    LeaderReplay, Leading, Nominate, State, Subscribing,
+};
+pub use step::{Outcome, step};
+pub use voters::RosterInput;

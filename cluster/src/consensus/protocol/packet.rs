@@ -9,15 +9,24 @@ use crate::consensus::codecs::waiver::Waiver;
 
 /// A message in transit: its plain values, without the proofs that it was built from.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Packet {
+pub enum Packet {
+    /// A member's log position, before a ballot.
     CanvassPosition(CanvassPosition),
+    /// A candidate's request for votes.
     RequestVote(RequestVote),
+    /// The response to that request.
     Vote(Vote),
+    /// A leader's announcement of its term.
     NewLeadershipTerm(NewLeadershipTerm),
+    /// The position that a follower has recorded.
     AppendPosition(AppendPosition),
+    /// The leader's commit position.
     CommitPosition(CommitPosition),
+    /// A follower's request for a catch-up replay.
     CatchupPosition(CatchupPosition),
+    /// The end of that replay.
     StopCatchup(StopCatchup),
+    /// The return of a member that has promised a later term.
     Waiver(Waiver),
 }
 

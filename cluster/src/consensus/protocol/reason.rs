@@ -110,7 +110,7 @@ impl Reason {
 
     /// Returns a lower-case description for log lines.
     #[must_use]
-    pub(crate) const fn text(self) -> &'static str {
+    pub const fn text(self) -> &'static str {
         match self {
             Self::Cleaned => "cleaned up",
             Self::OnlyMember => "only member",

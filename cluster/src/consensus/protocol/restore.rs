@@ -16,7 +16,7 @@ use crate::consensus::versions::FIRST_EVENT_END;
 /// Where a member without a log gets its state from, if its leader still has the whole log
 /// (09 §19.4 S 6).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum FirstSource {
+pub enum FirstSource {
     #[default]
     Log,
     /// The snapshot if the member's services lack the log's first version.

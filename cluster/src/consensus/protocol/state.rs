@@ -11,7 +11,7 @@ use crate::consensus::term_history::Change;
 /// The state of an election, or of the term that follows it. Each step consumes the state, so no
 /// stale data survives a transition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum State {
+pub enum State {
     /// The `INIT` state (code 0).
     Init(Init),
     /// The `CANVASS` state (code 1).
@@ -58,7 +58,7 @@ impl State {
 
     /// Returns the state's code in the election state counter.
     #[must_use]
-    pub(crate) const fn code(&self) -> Code {
+    pub const fn code(&self) -> Code {
         match self {
             Self::Init(_) => Code::Init,
             Self::Canvass(_) => Code::Canvass,
@@ -83,7 +83,7 @@ impl State {
 
     /// Returns the leader's data if this is one of the leader states.
     #[must_use]
-    pub(crate) const fn leading(&self) -> Option<&Leading> {
+    pub const fn leading(&self) -> Option<&Leading> {
         match self {
             Self::LeaderLogReplication(state) => Some(&state.leading),
             Self::LeaderReplay(state) => Some(&state.leading),
@@ -193,7 +193,7 @@ pub(crate) enum Stage {
 
 /// The data of the `INIT` state, which cleans up and performs the disk writes before a canvass.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Init {
+pub struct Init {
     pub(crate) stage: Stage,
     pub(crate) waiting: Option<Ticket>,
     pub(crate) cut: Option<Truncation>,
@@ -215,7 +215,7 @@ impl Init {
 
 /// The data of the `CANVASS` state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Canvass {
+pub struct Canvass {
     /// When this node has first and last heard from leaders of terms below the one that it has
     /// promised to honour, with no heartbeat timeout in between (09 §19.4 P 5).
     pub(crate) deposed_heard_ns: Option<(i64, i64)>,
@@ -223,7 +223,7 @@ pub(crate) struct Canvass {
 
 /// The data of the `NOMINATE` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Nominate {
+pub struct Nominate {
     pub(crate) deadline_ns: i64,
     /// The pending write of the candidate term, and that term. It is kept here because refusing
     /// another candidate may raise the node's candidate term meanwhile.
@@ -234,15 +234,15 @@ pub(crate) struct Nominate {
 
 /// The data of the `CANDIDATE_BALLOT` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CandidateBallot {
+pub struct CandidateBallot {
     pub(crate) term: i64,
 }
 
 /// The data that a leader keeps from its election to the end of its term.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Leading {
+pub struct Leading {
     /// The term being led.
-    pub(crate) term: i64,
+    pub term: i64,
     /// The term's base position: the leader's append position when it was elected.
     pub(crate) base: i64,
     /// The session id of the log publication, once that has been created.
@@ -259,21 +259,21 @@ pub(crate) struct Leading {
 
 /// The data of the `LEADER_LOG_REPLICATION` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LeaderLogReplication {
+pub struct LeaderLogReplication {
     pub(crate) leading: Leading,
     pub(crate) writing: Option<TermWrite>,
 }
 
 /// The data of the `LEADER_REPLAY` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LeaderReplay {
+pub struct LeaderReplay {
     pub(crate) leading: Leading,
     pub(crate) replay: Option<Ticket>,
 }
 
 /// The data of the `LEADER_INIT` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LeaderInit {
+pub struct LeaderInit {
     pub(crate) leading: Leading,
     pub(crate) joining: Ticket,
     pub(crate) writing: Option<TermWrite>,
@@ -281,16 +281,16 @@ pub(crate) struct LeaderInit {
 
 /// The data of the `LEADER_READY` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LeaderReady {
+pub struct LeaderReady {
     pub(crate) leading: Leading,
     pub(crate) appending: Option<Ticket>,
 }
 
 /// The data that a follower keeps about its leader, from accepting it to the end of the term.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Following {
+pub struct Following {
     /// The leader's term.
-    pub(crate) term: i64,
+    pub term: i64,
     /// The log position at which the leader's term begins.
     pub(crate) base: i64,
     /// The session id of the leader's log publication.
@@ -317,7 +317,7 @@ pub(crate) enum TermWrite {
 
 /// The data of the `FOLLOWER_LOG_REPLICATION` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FollowerLogReplication {
+pub struct FollowerLogReplication {
     pub(crate) following: Following,
     pub(crate) term: i64,
     /// The base position of the term being copied, if its `TERM` entry has to be written.
@@ -367,7 +367,7 @@ pub(crate) enum CopyStage {
 
 /// The data of the `FOLLOWER_REPLAY` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FollowerReplay {
+pub struct FollowerReplay {
     pub(crate) following: Following,
     pub(crate) writing: Option<TermWrite>,
     pub(crate) replay: Option<Ticket>,
@@ -376,14 +376,14 @@ pub(crate) struct FollowerReplay {
 
 /// The data of the `FOLLOWER_CATCHUP_INIT` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Subscribing {
+pub struct Subscribing {
     pub(crate) following: Following,
     pub(crate) ticket: Ticket,
 }
 
 /// The data of the `FOLLOWER_CATCHUP_AWAIT` and `FOLLOWER_LOG_AWAIT` states.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Joining {
+pub struct Joining {
     pub(crate) following: Following,
     pub(crate) ticket: Ticket,
     pub(crate) writing: Option<TermWrite>,
@@ -391,7 +391,7 @@ pub(crate) struct Joining {
 
 /// The data of the `FOLLOWER_CATCHUP` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FollowerCatchup {
+pub struct FollowerCatchup {
     pub(crate) following: Following,
     pub(crate) live_added: bool,
     /// Whether the driver has yet to change the log's destinations. The catch-up must not end
@@ -406,7 +406,7 @@ pub(crate) struct FollowerCatchup {
 
 /// The data of the `FOLLOWER_LOG_INIT` state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FollowerLogInit {
+pub struct FollowerLogInit {
     pub(crate) following: Following,
     /// Whether the catch-up subscription exists and already carries the live log.
     pub(crate) subscribed: bool,
@@ -415,7 +415,7 @@ pub(crate) struct FollowerLogInit {
 
 /// The data of the `CLOSED` state, in which no election is running.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Closed {
+pub enum Closed {
     /// This node is the leader.
     Leader(Leading),
     /// This node is a follower.

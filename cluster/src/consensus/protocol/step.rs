@@ -31,7 +31,7 @@ use crate::consensus::{
 
 /// The result of an effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     /// The effect succeeded and has no result value.
     Done,
     /// The effect failed.
@@ -84,7 +84,7 @@ impl StepContext<'_> {
 /// Processes one input, adds its effects to `out`, and returns the next state.
 ///
 /// This does no I/O and reads no clock. It allocates only when the term history grows.
-pub(crate) fn step(
+pub fn step(
     state: State,
     common: &mut Common,
     facts: &StepInputs<'_>,

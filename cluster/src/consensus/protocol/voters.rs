@@ -18,7 +18,7 @@ use crate::consensus::{
 
 /// What the membership tells the election.
 #[derive(Clone, Debug)]
-pub(crate) enum RosterInput {
+pub enum RosterInput {
     /// This is now on disk.
     InForce(Stored),
     /// The leader commits only what a majority of these members has too, because they are the
@@ -104,11 +104,13 @@ impl Common {
         !self.roles.non_voters.contains(index)
     }
 
-    pub(crate) fn is_voter(&self, id: i32) -> bool {
+    /// Returns whether the member with this id votes.
+    pub fn is_voter(&self, id: i32) -> bool {
         self.index_of(id).is_some_and(|index| self.votes(index))
     }
 
-    pub(crate) const fn is_only_voter(&self) -> bool {
+    /// Returns whether this member votes, and no other does.
+    pub const fn is_only_voter(&self) -> bool {
         self.voter_count() == 1 && self.votes(self.own)
     }
 

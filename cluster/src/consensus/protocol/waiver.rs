@@ -31,7 +31,7 @@ pub(super) struct Waived {
 
 impl Common {
     /// Returns whether this member's promise keeps it from taking part in `term` (P 1).
-    pub(crate) fn has_promised_above(&self, term: i64) -> bool {
+    pub fn has_promised_above(&self, term: i64) -> bool {
         self.promise > term && !self.is_waived(term, self.promise)
     }
 

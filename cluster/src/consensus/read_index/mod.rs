@@ -28,13 +28,16 @@ mod view;
 use self::{questions::Questions, rounds::Rounds};
 use super::codecs::query::read_index::{Confirm, Echo, Grant, ReadIndex};
 
-pub(crate) use view::{Standing, View};
+pub use view::{Standing, View};
 
 /// A message of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReadMessage {
+pub enum ReadMessage {
+    /// A follower's request for the position that its queries must see.
     ReadIndex(ReadIndex),
+    /// A leader's request to confirm that it still leads.
     Confirm(Confirm),
+    /// A voter's response to that.
     Echo(Echo),
     /// The receiver must also treat it as a commit position, or the read would wait for one.
     Grant(Grant),
@@ -42,16 +45,21 @@ pub(crate) enum ReadMessage {
 
 /// What the protocol asks its executor to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Output {
+pub enum Output {
     /// Send a message to the member with this id. It may be lost.
     Send(i32, ReadMessage),
     /// Answer the queries numbered up to `through` once the log is applied up to `index`.
-    Release { through: u64, index: i64 },
+    Release {
+        /// The number of the last query.
+        through: u64,
+        /// A log position.
+        index: i64,
+    },
 }
 
 /// One member's side of the protocol.
 #[derive(Debug)]
-pub(crate) struct ReadProtocol {
+pub struct ReadProtocol {
     questions: Questions,
     rounds: Rounds,
 }
@@ -59,7 +67,7 @@ pub(crate) struct ReadProtocol {
 impl ReadProtocol {
     /// `first_nonce` must be random, so that a response to an earlier process matches no question.
     /// A question or round that is open for `retry_ns` no longer holds the next one back.
-    pub(crate) const fn new(first_nonce: i64, retry_ns: i64) -> Self {
+    pub const fn new(first_nonce: i64, retry_ns: i64) -> Self {
         Self {
             questions: Questions::new(first_nonce, retry_ns),
             rounds: Rounds::new(retry_ns),
@@ -67,7 +75,7 @@ impl ReadProtocol {
     }
 
     /// Notes that a query has arrived, and returns its number.
-    pub(crate) const fn on_query(&mut self) -> u64 {
+    pub const fn on_query(&mut self) -> u64 {
         self.questions.on_query()
     }
 
@@ -77,12 +85,7 @@ impl ReadProtocol {
     }
 
     /// Handles a message from another member. Call [`Self::advance`] afterwards.
-    pub(crate) fn on_message(
-        &mut self,
-        message: &ReadMessage,
-        view: &View<'_>,
-        out: &mut Vec<Output>,
-    ) {
+    pub fn on_message(&mut self, message: &ReadMessage, view: &View<'_>, out: &mut Vec<Output>) {
         match message {
             ReadMessage::ReadIndex(question) => self.rounds.on_question(question, view),
             ReadMessage::Confirm(confirm) => out.extend(echo(confirm, view)),
@@ -92,7 +95,7 @@ impl ReadProtocol {
     }
 
     /// Asks, confirms and grants whatever is due.
-    pub(crate) fn advance(&mut self, view: &View<'_>, out: &mut Vec<Output>) {
+    pub fn advance(&mut self, view: &View<'_>, out: &mut Vec<Output>) {
         // Finish the open round first, so that the next one can begin in the same call.
         self.grant(view, out);
         if let Some((leader, question)) = self.questions.ask(view) {
@@ -107,7 +110,7 @@ impl ReadProtocol {
     }
 
     /// Returns the time from which [`Self::advance`] has work if nothing else happens.
-    pub(crate) fn due_ns(&self, view: &View<'_>) -> Option<i64> {
+    pub fn due_ns(&self, view: &View<'_>) -> Option<i64> {
         let deadlines = [self.questions.due_ns(view), self.rounds.due_ns(view)];
         deadlines.into_iter().flatten().min()
     }

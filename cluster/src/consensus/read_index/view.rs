@@ -8,35 +8,44 @@ use crate::consensus::{
 
 /// A member's part in a term that it has not promised to leave behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub enum Standing {
     /// The member has no leader, or the cluster's rules allow no reads beside the log.
     None,
+    /// The member leads.
     Leader {
+        /// Its leadership term.
         term: i64,
         /// The read index. It is `None` until a quorum has adopted the term, because the leader may
         /// not know until then what earlier leaders have committed (Q 2).
         index: Option<i64>,
     },
+    /// The member follows.
     Follower {
+        /// Its leadership term.
         term: i64,
+        /// The leader's id.
         leader: i32,
     },
 }
 
 /// The facts of one step.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct View<'a> {
+pub struct View<'a> {
     pub(crate) own_id: i32,
-    pub(crate) standing: Standing,
+    /// The member's place in the current term.
+    pub standing: Standing,
     /// Whether the member remembers all its votes (09 §19.4 D).
-    pub(crate) is_whole: bool,
-    pub(crate) quorum_size: usize,
-    pub(crate) now_ns: i64,
+    pub is_whole: bool,
+    /// The number of voters that form a quorum.
+    pub quorum_size: usize,
+    /// The monotonic time.
+    pub now_ns: i64,
     common: &'a Common,
 }
 
 impl<'a> View<'a> {
-    pub(crate) fn of(
+    /// Returns the view of a member in this state.
+    pub fn of(
         own_id: i32,
         rules: Rules,
         (common, state): (&'a Common, &State),

@@ -10,7 +10,7 @@ use crate::consensus::quorum::threshold;
 
 /// The ids of the members of which a majority must vote. Its text is like `0,1,2`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Awaited(Vec<i32>);
+pub struct Awaited(Vec<i32>);
 
 impl Awaited {
     /// Returns what a founder, which is the only voter, waits for if it lists these members.

@@ -10,12 +10,16 @@ use crate::consensus::{members::Member, quorum::threshold};
 
 /// One change of the members.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub enum Change {
+    /// Adds a member that does not vote.
     AddLearner(Member),
     /// Adds a learner that is promoted once it has caught up.
     AddVoter(Member),
+    /// Makes the learner with this id a voter.
     Promote(i32),
+    /// Makes the voter with this id a learner.
     Demote(i32),
+    /// Removes the member with this id.
     Remove(i32),
     /// Replaces the endpoints of the member with this id.
     Move(Member),
@@ -23,7 +27,7 @@ pub(crate) enum Change {
 
 /// The answer to a request, which consists of changes that are accepted or refused together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub enum Answer {
     /// The changes have taken effect, and a majority has stored them. The text lists the members.
     Done(String),
     /// The changes are accepted. The text says what they wait for.

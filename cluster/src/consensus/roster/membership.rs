@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-pub(crate) use super::options::Options;
+pub use super::options::Options;
 use taranis_runtime::sim::checks_all_invariants;
 
 use super::{
@@ -31,7 +31,7 @@ const UNREACHABLE: Rank = Rank {
 
 /// What the membership asks its node to do, in order.
 #[derive(Clone, Debug)]
-pub(crate) enum Action {
+pub enum Action {
     /// Store the roster, and then call [`Membership::on_stored`].
     Store(Stored),
     /// Pass this to the election.
@@ -40,17 +40,23 @@ pub(crate) enum Action {
     Connect,
     /// Update the destinations of the log, because [`Membership::receives_log`] has changed.
     UpdateLogDestinations,
+    /// Introduce this node to another.
     SendHello {
+        /// The recipient's id.
         to: i32,
         /// The end of the data in this node's log that it knows to be committed.
         committed: Option<Rank>,
     },
+    /// Send the roster to a member.
     SendRoster {
+        /// The recipient's id.
         to: i32,
+        /// Whether this node leads, and a majority of the voters has stored it.
         is_settled: bool,
     },
     /// Transfer the leadership.
     HandOver {
+        /// The successor's id.
         to: i32,
     },
     /// Tell the operator of a wait that is routine so far.
@@ -63,7 +69,7 @@ pub(crate) enum Action {
 
 /// The membership of one node.
 #[derive(Debug)]
-pub(crate) struct Membership {
+pub struct Membership {
     options: Options,
     /// What is on disk. Nothing else is ever used or sent.
     stored: Stored,
@@ -94,7 +100,8 @@ pub(crate) struct Membership {
 }
 
 impl Membership {
-    pub(crate) fn new(options: Options, stored: Stored, now_ns: i64) -> Self {
+    /// Starts from what the node has stored.
+    pub fn new(options: Options, stored: Stored, now_ns: i64) -> Self {
         let (stored, founding) = Founding::begin(stored, &options, now_ns);
         let mut membership = Self {
             hellos: Hellos::new(options.timeout_ns),
@@ -121,7 +128,8 @@ impl Membership {
         membership
     }
 
-    pub(crate) const fn stored(&self) -> &Stored {
+    /// Returns what the node has stored.
+    pub const fn stored(&self) -> &Stored {
         &self.stored
     }
 
@@ -143,7 +151,7 @@ impl Membership {
     }
 
     /// Takes the next action. The node calls this after every step, until there is none.
-    pub(crate) fn next_action(&mut self) -> Option<Action> {
+    pub fn next_action(&mut self) -> Option<Action> {
         if checks_all_invariants() && self.actions.is_empty() {
             self.check_invariants();
         }
@@ -185,7 +193,7 @@ impl Membership {
     }
 
     /// Sets the identity that the node has confirmed or is configured with.
-    pub(crate) const fn set_identity(&mut self, identity: Option<Identity>) {
+    pub const fn set_identity(&mut self, identity: Option<Identity>) {
         self.identity = identity;
     }
 
@@ -203,7 +211,7 @@ impl Membership {
 
     /// Returns this node's part of the trailer.
     #[inline]
-    pub(crate) fn sender(&self, common: &Common, state: &State) -> Sender {
+    pub fn sender(&self, common: &Common, state: &State) -> Sender {
         Sender {
             incarnation: self.stored.incarnation,
             stamp: common.stamp(),
@@ -228,7 +236,7 @@ impl Membership {
     /// Returns whether a message other than `Hello` and `Roster` may be processed (K 2). `trailer`
     /// has the sender's id.
     #[inline]
-    pub(crate) fn admit(&mut self, trailer: Option<(i32, Option<Sender>)>, now_ns: i64) -> bool {
+    pub fn admit(&mut self, trailer: Option<(i32, Option<Sender>)>, now_ns: i64) -> bool {
         match (&self.stored.standing, trailer) {
             (Standing::Known(roster), Some((id, Some(sender)))) => {
                 let is_named = roster.names(id, sender.incarnation);
@@ -258,7 +266,7 @@ impl Membership {
 
     /// Handles a `Hello` from a node that knows no leader. Its log has committed data up to
     /// `committed`.
-    pub(crate) fn on_hello(
+    pub fn on_hello(
         &mut self,
         member: &Member,
         sender: Sender,
@@ -386,7 +394,7 @@ impl Membership {
     }
 
     /// Handles another node's roster (K 3, K 10). Only a leader says that its roster is settled.
-    pub(crate) fn on_roster(&mut self, roster: Roster, is_settled: bool, now_ns: i64) {
+    pub fn on_roster(&mut self, roster: Roster, is_settled: bool, now_ns: i64) {
         self.on_cluster(roster.identity, now_ns);
         let own = &self.options.own;
         let is_named = roster.names(own.id, self.stored.incarnation);
@@ -442,7 +450,7 @@ impl Membership {
     }
 
     /// Handles an operator's request. `is_accepted` is whether a leader has accepted it before.
-    pub(crate) fn on_request(&mut self, request: (&[Change], bool), view: &View) -> Answer {
+    pub fn on_request(&mut self, request: (&[Change], bool), view: &View) -> Answer {
         self.follow_role(view);
         match (&mut self.leader, self.stored.roster()) {
             (Some(_), _) if self.is_storing => {
@@ -469,7 +477,7 @@ impl Membership {
     }
 
     /// Puts into force what [`Action::Store`] has written.
-    pub(crate) fn on_stored(&mut self, stored: Stored, now_ns: i64) {
+    pub fn on_stored(&mut self, stored: Stored, now_ns: i64) {
         if let (true, Some(old)) = (self.is_storing, self.stored.roster()) {
             let is_newer = |new: &Roster| new.identity == old.identity && new.stamp > old.stamp;
             debug_assert!(
@@ -528,7 +536,7 @@ impl Membership {
     }
 
     /// Does what is due. The election must have had the inputs of all earlier actions.
-    pub(crate) fn poll(&mut self, view: &View) {
+    pub fn poll(&mut self, view: &View) {
         self.follow_role(view);
         self.hellos.expire(view.now_ns);
         self.inform_election(view, false);

@@ -52,15 +52,15 @@ mod view;
 
 use std::{fmt, num::NonZeroU64};
 
-pub(crate) use awaited::Awaited;
-pub(crate) use change::{Answer, Change};
+pub use awaited::Awaited;
+pub use change::{Answer, Change};
 pub(crate) use founding::Past;
 pub(crate) use gossip::Contact;
 pub(crate) use history::{History, UNKNOWN_VERSION, first_version_in};
-pub(crate) use membership::{Action, Membership, Options};
-pub(crate) use stored::{Standing, Stored};
+pub use membership::{Action, Membership, Options};
+pub use stored::{Standing, Stored};
 pub(crate) use text::member_of;
-pub(crate) use view::{Report, View};
+pub use view::{Report, View};
 
 use super::{identity::Identity, members::Member, quorum::threshold};
 
@@ -69,16 +69,16 @@ pub(crate) const MEMBERS_MAX: usize = 16;
 
 /// The version of a roster. Two are compared by term, and then by the number of the change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct RosterVersion {
+pub struct RosterVersion {
     /// The term of the leader that wrote the roster.
-    pub(crate) term: i64,
+    pub term: i64,
     /// The number of the change, from 1.
-    pub(crate) version: u32,
+    pub version: u32,
 }
 
 impl RosterVersion {
     /// The stamp of a roster that an operator has written, and that no leader has used yet.
-    pub(crate) const FOUNDING: Self = Self {
+    pub const FOUNDING: Self = Self {
         term: -1,
         version: 1,
     };
@@ -87,7 +87,7 @@ impl RosterVersion {
 /// A random number that a node draws whenever it has lost its votes or its roster. A member is
 /// known by its id and its incarnation, so a node with an empty disk cannot act as its former self.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Incarnation(NonZeroU64);
+pub struct Incarnation(NonZeroU64);
 
 impl Incarnation {
     pub(crate) fn new(value: u64) -> Option<Self> {
@@ -95,7 +95,7 @@ impl Incarnation {
     }
 
     /// Makes an incarnation from any random number.
-    pub(crate) fn drawn(random: u64) -> Self {
+    pub fn drawn(random: u64) -> Self {
         Self::new(random).unwrap_or(Self(NonZeroU64::MIN))
     }
 
@@ -116,10 +116,11 @@ impl fmt::Display for Incarnation {
     clippy::struct_excessive_bools,
     reason = "the flags of the trailer, each of which is one bit"
 )]
-pub(crate) struct Sender {
-    pub(crate) incarnation: Incarnation,
+pub struct Sender {
+    /// The incarnation of the sender's directory.
+    pub incarnation: Incarnation,
     /// The stamp of its roster, if it has one.
-    pub(crate) stamp: Option<RosterVersion>,
+    pub stamp: Option<RosterVersion>,
     /// Whether it may have lost log data, and has not caught up since.
     pub(crate) is_impaired: bool,
     /// Whether it follows the leader's live log.
@@ -130,25 +131,31 @@ pub(crate) struct Sender {
 
 /// The role that an operator wants a member to have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub enum Wanted {
+    /// It is to vote.
     Voter,
+    /// It is to follow without a vote.
     Learner,
+    /// It is to be removed.
     Gone,
 }
 
 /// One member in a roster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Entry {
-    pub(crate) member: Member,
+pub struct Entry {
+    /// Its id and endpoints.
+    pub member: Member,
     /// `None` until the leader has received the member's first `Hello`.
-    pub(crate) incarnation: Option<Incarnation>,
-    pub(crate) is_voter: bool,
-    pub(crate) wanted: Wanted,
+    pub incarnation: Option<Incarnation>,
+    /// Whether it votes under this roster.
+    pub is_voter: bool,
+    /// What the operator has requested for it.
+    pub wanted: Wanted,
 }
 
 impl Entry {
     /// Returns the entry of a member that has not been in contact yet.
-    pub(crate) const fn added(member: Member, wanted: Wanted) -> Self {
+    pub const fn added(member: Member, wanted: Wanted) -> Self {
         Self {
             member,
             incarnation: None,
@@ -166,17 +173,18 @@ impl Entry {
         }
     }
 
-    pub(crate) const fn id(&self) -> i32 {
+    /// Returns the member's id.
+    pub const fn id(&self) -> i32 {
         self.member.id
     }
 
     /// Returns whether this learner is to become a voter.
-    pub(crate) fn awaits_promotion(&self) -> bool {
+    pub fn awaits_promotion(&self) -> bool {
         !self.is_voter && self.wanted == Wanted::Voter
     }
 
     /// Returns whether this voter is to become a learner, or to go.
-    pub(crate) fn awaits_demotion(&self) -> bool {
+    pub fn awaits_demotion(&self) -> bool {
         self.is_voter && self.wanted != Wanted::Voter
     }
 
@@ -189,19 +197,22 @@ impl Entry {
 
 /// The members of a cluster. At least one of them is a voter, and their ids are unique.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Roster {
-    pub(crate) identity: Identity,
-    pub(crate) stamp: RosterVersion,
-    pub(crate) entries: Vec<Entry>,
+pub struct Roster {
+    /// The cluster's identity.
+    pub identity: Identity,
+    /// The version, which orders the rosters of a cluster.
+    pub stamp: RosterVersion,
+    /// One entry for each member.
+    pub entries: Vec<Entry>,
     /// The members of which a majority must vote before any client is admitted. It is empty from
     /// then on. The text form of format 6 allows no further line, so it is stored and sent apart.
-    pub(crate) awaited: Awaited,
+    pub awaited: Awaited,
 }
 
 impl Roster {
     /// Returns the first roster of a new cluster. `founder` is its only voter, and the `others`
     /// become voters once they have caught up.
-    pub(crate) fn founded<'a>(
+    pub fn founded<'a>(
         founder: Member,
         incarnation: Incarnation,
         others: impl Iterator<Item = &'a Member>,
@@ -222,7 +233,8 @@ impl Roster {
         Self { awaited, ..self }
     }
 
-    pub(crate) fn entry(&self, id: i32) -> Option<&Entry> {
+    /// Returns the entry of the member with this id.
+    pub fn entry(&self, id: i32) -> Option<&Entry> {
         self.entries.iter().find(|entry| entry.id() == id)
     }
 
@@ -231,12 +243,12 @@ impl Roster {
     }
 
     /// Returns whether this incarnation of member `id` is in the roster.
-    pub(crate) fn names(&self, id: i32, incarnation: Incarnation) -> bool {
+    pub fn names(&self, id: i32, incarnation: Incarnation) -> bool {
         (self.entry(id)).is_some_and(|entry| entry.incarnation == Some(incarnation))
     }
 
     /// Returns the ids of the voters.
-    pub(crate) fn voters(&self) -> impl Iterator<Item = i32> {
+    pub fn voters(&self) -> impl Iterator<Item = i32> {
         self.entries.iter().filter(|it| it.is_voter).map(Entry::id)
     }
 
@@ -246,7 +258,7 @@ impl Roster {
     }
 
     /// Returns whether `holds` is true for a majority of the voters.
-    pub(crate) fn has_majority(&self, holds: impl Fn(i32) -> bool) -> bool {
+    pub fn has_majority(&self, holds: impl Fn(i32) -> bool) -> bool {
         self.voters().filter(|id| holds(*id)).count() >= threshold(self.voters().count())
     }
 }

@@ -8,7 +8,7 @@ use crate::consensus::{
 
 /// The settings of a node's membership.
 #[derive(Clone, Debug)]
-pub(crate) struct Options {
+pub struct Options {
     /// This node's endpoints. They come from its settings, even if its roster has others.
     pub(super) own: Member,
     /// The members in the settings.
@@ -30,7 +30,8 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    pub(crate) const fn new(own: Member, configured: Members, settings: &Settings) -> Self {
+    /// Returns the options of the member `own`, whose settings list `configured`.
+    pub const fn new(own: Member, configured: Members, settings: &Settings) -> Self {
         Self {
             own,
             configured,

@@ -135,7 +135,7 @@ impl fmt::Display for Roster {
 
 impl Roster {
     /// Describes the roles in one line, for the log.
-    pub(crate) fn summary(&self) -> String {
+    pub fn summary(&self) -> String {
         let list = |is_voter: bool| {
             let entries = self.entries.iter().filter(|it| it.is_voter == is_voter);
             let mut ids: Vec<_> = entries.map(Entry::id).collect();

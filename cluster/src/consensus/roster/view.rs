@@ -27,7 +27,7 @@ pub(crate) enum Role {
 /// A member's latest report to this leader. It counts towards the commit position if the member is
 /// a voter.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Report {
+pub struct Report {
     pub(crate) id: i32,
     /// The stamp that the same message carried.
     pub(crate) stamp: Option<RosterVersion>,
@@ -37,15 +37,15 @@ pub(crate) struct Report {
 
 /// A copy of the election's state. It is reused, so that updating it does not allocate.
 #[derive(Debug, Default)]
-pub(crate) struct View {
+pub struct View {
     pub(super) now_ns: i64,
     pub(super) role: Role,
     pub(super) own_id: i32,
     pub(super) is_impaired: bool,
     /// Whether this leader is transferring its leadership or stopping the cluster.
-    pub(crate) is_leaving: bool,
+    pub is_leaving: bool,
     /// The position up to which the log may have been acknowledged to clients.
-    pub(crate) commit: i64,
+    pub commit: i64,
     pub(crate) reports: Vec<Report>,
     /// The members that should not become the leader, with the reason.
     pub(crate) obstacles: Vec<(i32, Obstacle)>,
@@ -58,7 +58,8 @@ pub(crate) struct View {
 }
 
 impl View {
-    pub(crate) fn update(
+    /// Brings the view up to date with the state of the protocol.
+    pub fn update(
         &mut self,
         common: &Common,
         state: &State,

@@ -7,8 +7,8 @@
 mod planned;
 mod repair;
 
-pub(crate) use planned::PlannedHistory;
-pub(crate) use repair::TermEvent;
+pub use planned::PlannedHistory;
+pub use repair::TermEvent;
 
 /// Proof that a term's `TERM` entry is on disk. A member needs it before it reports that term to
 /// others (spec 09 §19.4 F).
@@ -52,14 +52,14 @@ impl TermOnDisk {
 
 /// A `TERM` entry of the recording log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TermEntry {
+pub struct TermEntry {
     /// The term (`leadershipTermId`).
-    pub(crate) term: i64,
+    pub term: i64,
     /// The log position at which the term begins (`termBaseLogPosition`).
-    pub(crate) base: i64,
+    pub base: i64,
     /// The log position at which the next term begins (`logPosition`), or `None` while the term is
     /// open.
-    pub(crate) end: Option<i64>,
+    pub end: Option<i64>,
     /// Whether the frame at `base` is known to be this term's `NewLeadershipTermEvent`. Only that
     /// frame, not the entry, shows that the term really began (§19.4 G).
     pub(crate) event_in_log: bool,
@@ -110,12 +110,12 @@ pub enum Change {
 
 /// Proof that a change has been written. A `TermHistory` accepts changes only in this form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TermHistoryWritten(Change);
+pub struct TermHistoryWritten(Change);
 
 impl TermHistoryWritten {
     /// Creates the proof. Only the writer of `recording.log` may call this, after the write and any
     /// fsync have completed.
-    pub(crate) const fn completed(change: Change) -> Self {
+    pub const fn completed(change: Change) -> Self {
         Self(change)
     }
 }
@@ -155,25 +155,25 @@ impl TermHistory {
 
     /// Returns the entries in ascending order of term.
     #[must_use]
-    pub(crate) fn entries(&self) -> &[TermEntry] {
+    pub fn entries(&self) -> &[TermEntry] {
         &self.entries
     }
 
     /// Returns the entry of the highest term.
     #[must_use]
-    pub(crate) fn last(&self) -> Option<&TermEntry> {
+    pub fn last(&self) -> Option<&TermEntry> {
         self.entries.last()
     }
 
     /// Returns the highest term on disk, or -1 if there is none.
     #[must_use]
-    pub(crate) fn last_term(&self) -> i64 {
+    pub fn last_term(&self) -> i64 {
         self.last().map_or(-1, |entry| entry.term)
     }
 
     /// Returns the entry of `term`.
     #[must_use]
-    pub(crate) fn entry(&self, term: i64) -> Option<&TermEntry> {
+    pub fn entry(&self, term: i64) -> Option<&TermEntry> {
         let index = self
             .entries
             .binary_search_by_key(&term, |entry| entry.term)
@@ -213,7 +213,7 @@ impl TermHistory {
 
     /// Applies a change that has been written. If the change opens a term, returns the proof for
     /// it.
-    pub(crate) fn complete(&mut self, written: TermHistoryWritten) -> Option<TermOnDisk> {
+    pub fn complete(&mut self, written: TermHistoryWritten) -> Option<TermOnDisk> {
         self.apply(written.0);
         match written.0 {
             Change::Term { term, .. } | Change::AeronTerm { term, .. } => self.proof(term),

@@ -6,7 +6,7 @@ use super::{Change, TermEntry, TermHistory};
 /// A term history that includes changes which have not been written yet. It cannot prove that a
 /// term is on disk ([`super::TermOnDisk`]) until the write completes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct PlannedHistory(TermHistory);
+pub struct PlannedHistory(TermHistory);
 
 impl PlannedHistory {
     pub(super) const fn new(term_history: TermHistory) -> Self {
@@ -17,7 +17,7 @@ impl PlannedHistory {
     /// 3). The snapshot's term began at `base`, and the replaced log had reached `last_term`.
     /// Earlier terms are omitted, because a member that is still in one of them needs the snapshot
     /// too.
-    pub(crate) fn of_snapshot((term, base): (i64, i64), position: i64, last_term: i64) -> Self {
+    pub fn of_snapshot((term, base): (i64, i64), position: i64, last_term: i64) -> Self {
         let mut term_history = TermHistory::default();
         term_history.entries.push(TermEntry {
             term,
@@ -49,7 +49,7 @@ impl PlannedHistory {
 
     /// Converts the plan into a `TermHistory`. Only the writer of `recording.log` may call this,
     /// after the write has completed.
-    pub(crate) fn completed(self) -> TermHistory {
+    pub fn completed(self) -> TermHistory {
         self.0
     }
 }

@@ -6,11 +6,11 @@ use super::{GAP_MAX, PlannedHistory, TermEntry, TermHistory};
 /// A `NewLeadershipTermEvent` found in the log. Apart from padding, it is the first frame of its
 /// term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TermEvent {
+pub struct TermEvent {
     /// The event's `leadershipTermId`.
-    pub(crate) term: i64,
+    pub term: i64,
     /// The event's `termBaseLogPosition`, where the frame or the padding before it starts.
-    pub(crate) base: i64,
+    pub base: i64,
 }
 
 impl TermHistory {
@@ -19,7 +19,7 @@ impl TermHistory {
     ///
     /// `event_at` returns the frame at a position if it is a `NewLeadershipTermEvent`. On a
     /// mismatch, the error is the last correct base position, from which the log must be scanned.
-    pub(crate) fn check(
+    pub fn check(
         &mut self,
         log_start: i64,
         append: i64,
@@ -83,12 +83,7 @@ impl TermHistory {
     /// A non-empty term gets its event's position. An empty term gets the base of the next
     /// non-empty term, or `append` if there is none. The highest term does not change, so neither
     /// does the term that the member reports and honours in elections.
-    pub(crate) fn rebuilt(
-        &self,
-        scanned_from: i64,
-        append: i64,
-        events: &[TermEvent],
-    ) -> PlannedHistory {
+    pub fn rebuilt(&self, scanned_from: i64, append: i64, events: &[TermEvent]) -> PlannedHistory {
         let Some(highest) = self.entries.last().map(|last| last.term) else {
             return PlannedHistory::new(Self::default());
         };

@@ -25,10 +25,10 @@ use crate::{
 
 /// The type id of the counter whose label says why the last activation was refused. Its key is the
 /// cluster id.
-pub(crate) const ACTIVATION_REFUSAL: i32 = 2_121;
+pub const ACTIVATION_REFUSAL: i32 = 2_121;
 
 /// Returns the value of the control toggle that requests a version. Aeron's values are not negative.
-pub(crate) fn toggle_of(version: u16) -> i64 {
+pub fn toggle_of(version: u16) -> i64 {
     -i64::from(version)
 }
 

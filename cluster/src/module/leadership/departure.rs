@@ -20,7 +20,7 @@ const LINGER_NS: i64 = 250_000_000;
 
 /// The state that a consensus module shares with the thread that stops its process.
 #[derive(Clone, Debug)]
-pub(crate) struct Departure {
+pub struct Departure {
     /// The stopping thread sets this to 1.
     is_requested: Word64,
     /// The consensus module sets this to the monotonic time until which it needs the other agents.
@@ -39,7 +39,7 @@ impl Default for Departure {
 impl Departure {
     /// Asks the member to leave, and returns whether the agents may be closed now. The caller
     /// repeats this until they may.
-    pub(crate) fn request(&self, now_ns: i64) -> bool {
+    pub fn request(&self, now_ns: i64) -> bool {
         self.is_requested.store_release(1);
         now_ns >= self.needed_until_ns.load_acquire()
     }

@@ -41,7 +41,7 @@ pub(super) const NOTICE_NS: i64 = 20_000_000;
 const TO_ANY: i64 = 100;
 
 /// Returns the toggle value that requests a transfer to member `to`, or to any member.
-pub(crate) fn toggle_of(to: Option<i32>) -> i64 {
+pub fn toggle_of(to: Option<i32>) -> i64 {
     TO_ANY + to.map_or(0, |id| 1 + i64::from(id))
 }
 

@@ -4,7 +4,8 @@ use crate::consensus::roster::{Standing, Stored};
 
 /// The value of a member's role counter. The counter is 0 until it is first written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MemberRole {
+pub enum MemberRole {
+    /// A member that votes.
     Voter = 1,
     /// A learner that stays one.
     Learner = 2,

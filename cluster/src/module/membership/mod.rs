@@ -1,7 +1,7 @@
 //! Membership changes: the roster, and operators' requests (09 §19.4 K).
 
 pub(super) mod change_requests;
-pub(super) mod member_role;
+pub mod member_role;
 pub(super) mod missing_voters;
 pub(super) mod roster;
-pub(crate) mod settings;
+pub mod settings;

@@ -16,7 +16,7 @@ use crate::{
 
 /// Where a cluster's list of members comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub enum Mode {
     /// From `cluster.members`, as in Aeron.
     Static,
     /// From the roster, which can change while the cluster runs.

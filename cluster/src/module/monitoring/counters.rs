@@ -42,13 +42,13 @@ pub(crate) enum ModuleState {
 const TOGGLE_INACTIVE: i64 = 0;
 /// The type id of the counter of cases in which a service's output or state differed between
 /// members. Aeron has no such counter.
-pub(crate) const DIFFERENCES: i32 = 2_101;
+pub const DIFFERENCES: i32 = 2_101;
 /// The type id of the counter of committed bytes that a follower lacks, which is 0 while it keeps
 /// up. Aeron has no such counter.
-pub(crate) const FOLLOWER_LAG: i32 = 2_110;
+pub const FOLLOWER_LAG: i32 = 2_110;
 /// The type ids of the counters with the service version that is in force, and with the lowest and the
 /// highest that the member's services support. Aeron has no such counters.
-pub(crate) const SERVICE_VERSION: i32 = 2_118;
+pub const SERVICE_VERSION: i32 = 2_118;
 pub(crate) const LOWEST_VERSION: i32 = 2_119;
 pub(crate) const HIGHEST_VERSION: i32 = 2_120;
 /// The type id of the counter with the log position at which the state of all services was last
@@ -58,7 +58,7 @@ pub(crate) const COMPARED_POSITION: i32 = 2_122;
 /// caught up, and [`LOADING`](super::phase::LOADING) while they load a snapshot. Aeron has no such counter.
 pub(crate) const SERVICE_LAG: i32 = 2_124;
 /// The type id of the counter with the [`Obstacle`] to the last refused transfer, or 0. Aeron has no such counter.
-pub(crate) const TRANSFER_OBSTACLE: i32 = 2_125;
+pub const TRANSFER_OBSTACLE: i32 = 2_125;
 
 /// The module's counters, in the order of [`LABELS`].
 #[derive(Debug)]

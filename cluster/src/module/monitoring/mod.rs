@@ -2,10 +2,10 @@
 
 pub(super) mod alarm;
 pub(super) mod commit_watch;
-pub(crate) mod counters;
+pub mod counters;
 pub(super) mod notices;
 pub(crate) mod phase;
-pub(crate) mod problem;
+pub mod problem;
 mod service_progress;
 mod service_sampler;
 pub(crate) mod stages;

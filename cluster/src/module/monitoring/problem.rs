@@ -7,12 +7,18 @@ use std::fmt;
 
 /// What a problem affects. The value is the type id of the area's counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Area {
+pub enum Area {
+    /// Commits have stalled.
     Commits = 2_111,
+    /// The log is not purged.
     Purges = 2_112,
+    /// Timers are held up.
     Timers = 2_113,
+    /// A member needs attention.
     Members = 2_114,
+    /// A member's history or state is in doubt.
     History = 2_117,
+    /// A limit is near or reached.
     Limits = 2_126,
 }
 
@@ -26,7 +32,8 @@ impl Area {
         Self::Limits,
     ];
 
-    pub(crate) const fn type_id(self) -> i32 {
+    /// Returns the type id of its counter.
+    pub const fn type_id(self) -> i32 {
         self as i32
     }
 
@@ -45,13 +52,16 @@ impl Area {
 /// The likely cause of a problem. The values are published, so they must not change. Each comment
 /// names the problem's detail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub enum Cause {
+    /// No detail.
     MajoritySilent = 1,
     /// The log's MTU.
     FollowersNotRecording = 2,
+    /// No detail.
     ArchiveNotRecording = 3,
     /// The service's id.
     ServiceNotReading = 4,
+    /// No detail.
     LogFull = 5,
     /// The leader's id.
     LeaderSilent = 6,
@@ -59,14 +69,19 @@ pub(crate) enum Cause {
     LogNotArriving = 7,
     /// The leader's id.
     LeaderNotCommitting = 8,
+    /// No detail.
     NoLeader = 9,
     /// The startup canvass timeout in seconds.
     StartupCanvass = 10,
+    /// No detail.
     DataMissing = 11,
     /// The id of the member that is behind.
     MemberBehind = 20,
+    /// No detail.
     ArchiveBusy = 21,
+    /// No detail.
     PurgeFailed = 22,
+    /// No detail.
     SnapshotFailed = 23,
     /// The step in seconds.
     ClockStepped = 40,
@@ -86,6 +101,7 @@ pub(crate) enum Cause {
     HistoryDiffers = 80,
     /// The same for a difference that is only reported.
     ReplayDiffers = 81,
+    /// No detail.
     ReplayUnchecked = 82,
     /// The log position by which no majority has agreed with the member. It may not lead or serve.
     MembersDiffer = 83,
@@ -155,11 +171,11 @@ fn ids_in(set: i64) -> String {
 
 /// A problem, in the form of a counter value other than 0. A later release may add causes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Problem(i64);
+pub struct Problem(i64);
 
 impl Cause {
     /// Returns the problem with this cause and a detail, which is not negative.
-    pub(crate) fn with(self, detail: impl Into<i64>) -> Problem {
+    pub fn with(self, detail: impl Into<i64>) -> Problem {
         let detail = detail.into().clamp(0, i64::MAX / CAUSE_RANGE - 1);
         Problem(detail * CAUSE_RANGE + self as i64)
     }
@@ -172,11 +188,13 @@ impl From<Cause> for Problem {
 }
 
 impl Problem {
-    pub(crate) fn of(value: i64) -> Option<Self> {
+    /// Returns the problem that a counter's value stands for, if any.
+    pub fn of(value: i64) -> Option<Self> {
         (value != 0).then_some(Self(value))
     }
 
-    pub(crate) const fn value(self) -> i64 {
+    /// Returns its counter's value.
+    pub const fn value(self) -> i64 {
         self.0
     }
 
@@ -202,7 +220,7 @@ impl Problem {
     }
 
     /// Returns the cause, if this release knows it.
-    pub(crate) fn cause(self) -> Option<Cause> {
+    pub fn cause(self) -> Option<Cause> {
         let mut causes = CAUSES.into_iter().map(|(cause, ..)| cause);
         causes.find(|cause| *cause as i64 == self.0 % CAUSE_RANGE)
     }

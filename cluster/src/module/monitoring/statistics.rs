@@ -22,7 +22,7 @@ use crate::{
 
 /// The epoch time of the last slow tick, in milliseconds, or 0 before the first. The key's
 /// parameter is the age in milliseconds from which the module counts as stalled.
-pub(crate) const HEARTBEAT: i32 = 2_130;
+pub const HEARTBEAT: i32 = 2_130;
 /// 1 while the member is impaired, and 0 otherwise.
 pub const IMPAIRED: i32 = 2_131;
 /// The cluster time of the latest snapshot, in epoch milliseconds, or 0 if there is none.

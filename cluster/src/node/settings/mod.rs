@@ -6,7 +6,7 @@ pub(super) mod cluster;
 pub mod config_dir;
 pub mod cores;
 pub(super) mod flag;
-mod integrity;
+pub mod integrity;
 mod origins;
 pub(super) mod process;
 pub mod production;

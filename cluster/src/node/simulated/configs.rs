@@ -11,27 +11,28 @@ use taranis_transport::driver::encryption::EncryptionMode;
 use crate::node::{Member, Members, NodeSettings, ThreadingMode};
 
 /// The media driver's directory on each machine.
-pub(crate) const AERON_DIR: &str = "/dev/shm/aeron";
+pub const AERON_DIR: &str = "/dev/shm/aeron";
 /// The directory for each machine's persistent data.
-pub(crate) const DATA_DIR: &str = "/data";
+pub const DATA_DIR: &str = "/data";
 /// The number of the client's machine. The nodes' machines count from 1.
-pub(crate) const CLIENT: u8 = 9;
+pub const CLIENT: u8 = 9;
 /// The port on which members receive ingress from clients.
-pub(crate) const INGRESS_PORT: u16 = 20_110;
+pub const INGRESS_PORT: u16 = 20_110;
 /// The port on which members receive consensus messages.
-pub(crate) const CONSENSUS_PORT: u16 = 20_220;
+pub const CONSENSUS_PORT: u16 = 20_220;
 /// The port on which followers receive the log.
-pub(crate) const LOG_PORT: u16 = 20_330;
+pub const LOG_PORT: u16 = 20_330;
 
 const HEARTBEAT_TIMEOUT: Nanos = Nanos(1_000_000_000);
 const ELECTION_TIMEOUT: Nanos = Nanos(500_000_000);
 const CANVASS_TIMEOUT: Nanos = Nanos(4_000_000_000);
 const TERM: Bytes = Bytes(256 << 10);
-pub(crate) const SEGMENT: Bytes = Bytes(512 << 10);
+/// The length of the archives' segments.
+pub const SEGMENT: Bytes = Bytes(512 << 10);
 
 /// Returns the simulator's settings: 1% of datagrams are lost. As in a real node, idle threads park
 /// until they are woken.
-pub(crate) fn world(seed: u64) -> Settings {
+pub fn world(seed: u64) -> Settings {
     let mut settings = Settings::seeded(seed);
     settings.link.loss_ppm = 10_000;
     settings.wakers = true;
@@ -40,25 +41,27 @@ pub(crate) fn world(seed: u64) -> Settings {
 }
 
 /// Returns the IP address of a machine.
-pub(crate) fn ip(machine: u8) -> [u8; 4] {
+pub fn ip(machine: u8) -> [u8; 4] {
     [10, 0, 0, machine]
 }
 
-pub(crate) fn endpoint(machine: u8, port: u16) -> String {
+/// Returns the endpoint of a port on a machine.
+pub fn endpoint(machine: u8, port: u16) -> String {
     format!("10.0.0.{machine}:{port}")
 }
 
 /// Returns the number of a member's machine.
-pub(crate) fn machine_of(member: usize) -> u8 {
+pub fn machine_of(member: usize) -> u8 {
     u8::try_from(member + 1).unwrap_or(u8::MAX)
 }
 
 /// Returns a list of `count` members, each on its own machine.
-pub(crate) fn members(count: usize) -> Members {
+pub fn members(count: usize) -> Members {
     members_at(count, endpoint)
 }
 
-pub(crate) fn members_at(count: usize, endpoint: fn(u8, u16) -> String) -> Members {
+/// Like [`members`], with the endpoints that `endpoint` returns for a machine and a port.
+pub fn members_at(count: usize, endpoint: fn(u8, u16) -> String) -> Members {
     let members = (0..count).map(|member| {
         let machine = machine_of(member);
         Member {
@@ -76,11 +79,7 @@ pub(crate) fn members_at(count: usize, endpoint: fn(u8, u16) -> String) -> Membe
 }
 
 /// Returns the settings of a member with the given threading mode.
-pub(crate) fn node(
-    members: &Members,
-    member: usize,
-    threading_mode: ThreadingMode,
-) -> NodeSettings {
+pub fn node(members: &Members, member: usize, threading_mode: ThreadingMode) -> NodeSettings {
     let mut settings = driver();
     settings.process.threading_mode = threading_mode;
     let (machine, data) = (machine_of(member), PathBuf::from(DATA_DIR));
@@ -103,11 +102,12 @@ pub(crate) fn node(
 }
 
 /// Returns the settings of a driver in a single-threaded process.
-pub(crate) fn driver() -> NodeSettings {
+pub fn driver() -> NodeSettings {
     with_small_driver(NodeSettings::default())
 }
 
-pub(crate) fn with_small_driver(mut settings: NodeSettings) -> NodeSettings {
+/// Gives a process one thread, no encryption, and a driver with small buffers.
+pub fn with_small_driver(mut settings: NodeSettings) -> NodeSettings {
     settings.process.threading_mode = ThreadingMode::OneCore;
     settings.encryption.mode = Some(EncryptionMode::Off);
     settings.driver.dir = Some(AERON_DIR.into());

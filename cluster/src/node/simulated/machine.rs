@@ -26,40 +26,48 @@ use crate::{
 };
 
 /// A simulated machine and its current process.
-pub(crate) struct Machine {
-    pub(crate) name: String,
-    pub(crate) host: HostId,
-    pub(crate) process: Option<ProcessId>,
+pub struct Machine {
+    /// The process's name in traces and errors.
+    pub name: String,
+    /// The host on which it runs.
+    pub host: HostId,
+    /// The process, from its start until it is killed.
+    pub process: Option<ProcessId>,
     /// The previous owners of the directory locks, from the most recent one back to the last that has
     /// started.
     before: Predecessors,
     /// The process's shutdown handle, which holds the reason if the process stops by itself.
-    pub(crate) halt: Option<Halt>,
+    pub halt: Option<Halt>,
     lives: u32,
     /// Changes the environment of each process before it starts.
-    pub(crate) adjust: Box<dyn Fn(&mut Environment)>,
-    pub(crate) departure: Departure,
+    pub adjust: Box<dyn Fn(&mut Environment)>,
+    /// The request to hand over before a shutdown.
+    pub departure: Departure,
     /// The index of the process's thread that runs the service.
-    pub(crate) service_thread: u32,
+    pub service_thread: u32,
     /// Has the heartbeats of that thread.
-    pub(crate) heartbeat_agent: Option<HeartbeatAgent>,
+    pub heartbeat_agent: Option<HeartbeatAgent>,
 }
 
 /// The reason why a process has not started.
 #[derive(Debug, thiserror::Error)]
 #[error("{process} failed to start: {cause}")]
-pub(crate) struct StartError {
-    pub(crate) process: String,
-    pub(crate) cause: NodeError,
+pub struct StartError {
+    /// The process's name.
+    pub process: String,
+    /// Why it did not start.
+    pub cause: NodeError,
 }
 
 impl Machine {
-    pub(crate) fn new(simulation: &mut Simulation, name: &str, number: u8) -> Self {
+    /// Adds a host with the address of the machine `number`.
+    pub fn new(simulation: &mut Simulation, name: &str, number: u8) -> Self {
         let host = simulation.add_host(name, &[ip(number).into()]);
         Self::on(host, name.to_owned())
     }
 
-    pub(crate) fn on(host: HostId, name: String) -> Self {
+    /// Returns a handle for a process on an existing host.
+    pub fn on(host: HostId, name: String) -> Self {
         Self {
             name,
             host,
@@ -76,7 +84,7 @@ impl Machine {
 
     /// Starts the process on the files that the previous one left. `add` adds its components, and
     /// `settings` assigns them to threads.
-    pub(crate) fn start(
+    pub fn start(
         &mut self,
         simulation: &mut Simulation,
         settings: &NodeSettings,
@@ -118,7 +126,7 @@ impl Machine {
     }
 
     /// Starts a process with a driver, and with the agent that `make` builds on a client of it.
-    pub(crate) fn start_client<A: Agent + 'static>(
+    pub fn start_client<A: Agent + 'static>(
         &mut self,
         simulation: &mut Simulation,
         settings: &NodeSettings,
@@ -134,25 +142,26 @@ impl Machine {
         })
     }
 
-    pub(crate) fn is_alive(&self, simulation: &Simulation) -> bool {
+    /// Returns whether the process runs.
+    pub fn is_alive(&self, simulation: &Simulation) -> bool {
         self.process
             .is_some_and(|process| simulation.is_alive(process))
     }
 
     /// Returns whether the process has begun to stop by itself.
-    pub(crate) fn is_stopping(&self) -> bool {
+    pub fn is_stopping(&self) -> bool {
         self.halt.as_ref().and_then(Halt::reason).is_some()
     }
 
     /// Returns whether the process has stopped in order to be restarted.
-    pub(crate) fn needs_restart(&self) -> bool {
+    pub fn needs_restart(&self) -> bool {
         let reason = self.halt.as_ref().and_then(Halt::reason);
         reason.is_some_and(needs_restart)
     }
 
     /// Deletes the archive and cluster files, as if the disk were replaced. No process may be
     /// running on the machine.
-    pub(crate) fn wipe(&self, simulation: &mut Simulation) {
+    pub fn wipe(&self, simulation: &mut Simulation) {
         for directory in ["archive", "cluster"] {
             let directory = Path::new(DATA_DIR).join(directory);
             for file in simulation.list(self.host, &directory).unwrap_or_default() {
@@ -163,7 +172,7 @@ impl Machine {
     }
 
     /// Kills the process after it has run `steps` more simulation steps.
-    pub(crate) fn kill_after(&self, simulation: &mut Simulation, steps: u64) {
+    pub fn kill_after(&self, simulation: &mut Simulation, steps: u64) {
         if let Some(process) = self.process {
             simulation.act(Act::KillAfter(process, steps));
         }
@@ -172,7 +181,7 @@ impl Machine {
 
 /// Adds the components of a member, as `taranis node` does: driver, archive, consensus module and
 /// service.
-pub(crate) fn add_member(
+pub fn add_member(
     builder: &mut NodeBuilder,
     settings: &NodeSettings,
     service: Box<dyn ClusteredService>,

@@ -1,6 +1,8 @@
 //! Nodes on simulated machines. The test kit, the replay of a log and the simulator are built on them.
 
-pub(crate) mod configs;
+pub mod configs;
+#[cfg(feature = "cli")]
+pub mod internals;
 mod machine;
 
-pub(crate) use machine::{Machine, StartError, add_member};
+pub use machine::{Machine, StartError, add_member};

@@ -21,7 +21,7 @@ use crate::{
 
 /// One command's change.
 #[derive(Debug)]
-pub(crate) enum Edit {
+pub enum Edit {
     /// Makes the node the only voter of a cluster that it proposes.
     Found(Roster, Incarnation),
     /// Makes a survivor the only voter of a new cluster, whose roster has it first.
@@ -40,7 +40,7 @@ pub(crate) enum Edit {
 
 impl Edit {
     /// This function blocks.
-    pub(crate) fn write(
+    pub fn write(
         &self,
         disk: &mut dyn Disk,
         directories: Directories<'_>,

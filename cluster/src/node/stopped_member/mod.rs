@@ -16,7 +16,7 @@ use taranis_runtime::{
 };
 use taranis_transport::tools::stat::grouped;
 
-pub(crate) use self::edits::Edit;
+pub use self::edits::Edit;
 use crate::{
     admin::local::{
         error::{OperatorError, of_file},

@@ -24,7 +24,8 @@ mod tail;
 
 use taranis_runtime::{clock::Now, sbe::Message as _};
 
-pub(crate) use self::{backfill::Source, retention::Ages, settings::OutputSettings};
+pub use self::settings::OutputSettings;
+pub(crate) use self::{backfill::Source, retention::Ages};
 use self::{feeds::Feeds, recorder::Recorder, retention::Clock, tail::Tail};
 use super::{error::ContainerError, state::ServiceState, typed::TypeRecords};
 use crate::{

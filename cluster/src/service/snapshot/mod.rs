@@ -32,7 +32,8 @@ pub enum Snapshot {
     TryInPieces(Pieces),
 }
 
-pub(crate) type Pieces = Box<dyn Iterator<Item = Result<Vec<u8>, ServiceError>> + Send>;
+/// The pieces of a snapshot, each of which can fail.
+pub type Pieces = Box<dyn Iterator<Item = Result<Vec<u8>, ServiceError>> + Send>;
 
 impl Snapshot {
     /// Returns the pieces, or the snapshot itself if it has none.

@@ -169,7 +169,7 @@ impl<T> Job<T> {
     }
 }
 
-#[cfg(test)]
+#[cfg(feature = "cli")]
 impl Helper {
     pub(in crate::service) fn delay_snapshot(&mut self, work: Weak<()>) {
         self.preparation = Unfinished(work);

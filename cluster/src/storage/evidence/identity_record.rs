@@ -26,9 +26,9 @@ const DIRECTORY_KEY: &str = "directory=";
 
 /// Where a member keeps its record.
 #[derive(Clone, Debug)]
-pub(crate) struct RecordPlace {
+pub struct RecordPlace {
     /// The file that the member writes.
-    pub(crate) path: PathBuf,
+    pub path: PathBuf,
     /// The start and the end of that file's name, which are the same on any host.
     name_ends: (String, String),
     directory_line: String,
@@ -74,7 +74,7 @@ impl RecordPlace {
     }
 
     /// Returns the content of a record. A proposed identity lets its node found that cluster, and no other.
-    pub(crate) fn content(&self, claim: Claim) -> String {
+    pub fn content(&self, claim: Claim) -> String {
         let (claim, directory) = (claim.to_lines(), &self.directory_line);
         damage::with_line(&format!("{claim}owner=any\n{directory}\n"))
     }

@@ -9,10 +9,8 @@ use taranis_runtime::io::Disk;
 
 use super::whole_file;
 
-pub(crate) use self::{
-    data_pointer::DataPointer,
-    identity_record::{IdentityRecord, RecordPlace},
-};
+pub use self::identity_record::RecordPlace;
+pub(crate) use self::{data_pointer::DataPointer, identity_record::IdentityRecord};
 
 /// Why a member with empty directories may not be a new one.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ const SEED: u128 = 1;
 
 /// The identity of the page caches that hold a member's unsynced data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PageCache {
+pub struct PageCache {
     /// The kernel's boot id, which is all that older releases store and compare.
     pub(super) boot_id: Option<u128>,
     /// A hash of the page cache ids of the member's directories. Older releases do not store it.

@@ -108,7 +108,7 @@ pub(super) fn read_sector(disk: &dyn Disk, path: &Path) -> io::Result<Option<(Ve
 
 /// Repairs a damaged file, or moves it aside if its votes are unknown. Returns whether Aeron or an
 /// older release has written it last. This function blocks.
-pub(crate) fn repair(disk: &mut dyn Disk, directory: &Path) -> io::Result<bool> {
+pub fn repair(disk: &mut dyn Disk, directory: &Path) -> io::Result<bool> {
     let path = directory.join(FILE_NAME);
     let Some((file, is_incomplete)) = read_sector(disk, &path)? else {
         return Ok(false);

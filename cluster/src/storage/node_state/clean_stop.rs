@@ -38,7 +38,7 @@ const ENODEV: i32 = 19;
 
 /// How a member's previous process has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LastStop {
+pub enum LastStop {
     /// Its votes and its log were on disk, and nothing has changed them since.
     Clean,
     /// It may have left unsynced data.
@@ -62,7 +62,7 @@ pub(crate) enum NotClean {
 
 /// The directories of a member whose archive runs in the same process.
 #[derive(Clone, Debug)]
-pub(crate) struct CleanStop {
+pub struct CleanStop {
     cluster: PathBuf,
     archive: PathBuf,
 }
@@ -70,7 +70,7 @@ pub(crate) struct CleanStop {
 impl CleanStop {
     /// Returns `None` without the archive's directory, because an archive in another process may
     /// keep running.
-    pub(crate) fn of(cluster: &Path, archive: Option<&Path>) -> Option<Self> {
+    pub fn of(cluster: &Path, archive: Option<&Path>) -> Option<Self> {
         Some(Self {
             cluster: cluster.to_owned(),
             archive: archive?.to_owned(),
@@ -102,7 +102,7 @@ impl CleanStop {
 
     /// Records a clean stop if that is possible, and otherwise logs why not. Call it after all
     /// agents have closed, while the directories are still locked. This function blocks.
-    pub(crate) fn record(&self, disk: &mut dyn Disk) {
+    pub fn record(&self, disk: &mut dyn Disk) {
         if let Err(cause) = self.try_record(disk) {
             let directory = self.cluster.display();
             tracing::info!(

@@ -8,13 +8,13 @@ use super::{FILE_NAME, NodeState, SECTOR, repair, sector_with, write_again};
 use crate::storage::whole_file::read_existing;
 
 /// Why a node with static members refuses the files of a node that has used a roster.
-pub(crate) const NEEDS_ROSTER: &str = "this node has used a roster; expected \
+pub const NEEDS_ROSTER: &str = "this node has used a roster; expected \
     `membership.mode = \"roster\"`. To return to static members, run `taranis cluster static` on \
     every stopped member";
 
 /// The format of the file. The two differ only in the major version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Format {
+pub enum Format {
     /// Aeron's format.
     Static,
     /// The format of a node with a roster, which syncs every vote (09 §19.4 K 1). Aeron and older

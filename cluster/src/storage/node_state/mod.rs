@@ -29,7 +29,7 @@ use std::{
 use taranis_runtime::io::{Disk, Durability};
 
 use self::checksum::{SECTOR, sector_with};
-pub(crate) use self::{
+pub use self::{
     cache::PageCache,
     checksum::repair,
     clean_stop::{CleanStop, LastStop},
@@ -47,7 +47,7 @@ use crate::consensus::{
 };
 
 /// The file's name in the cluster directory.
-pub(crate) const FILE_NAME: &str = "node-state.dat";
+pub const FILE_NAME: &str = "node-state.dat";
 const LENGTH: usize = 1 << 20;
 const SCHEMA: u16 = 112;
 const SCHEMA_VERSION: u16 = 10;
@@ -74,12 +74,19 @@ const SYNCED: u8 = 2;
 
 /// The error returned when `node-state.dat` cannot be opened.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NodeStateError {
+pub enum NodeStateError {
+    /// The file cannot be read or written.
     #[error("{}: {error}", path.display())]
-    Io { path: PathBuf, error: io::Error },
+    Io {
+        /// The file's path.
+        path: PathBuf,
+        /// The system's error.
+        error: io::Error,
+    },
     /// The file is corrupt or is not a node state file.
     #[error("{}: byte {at}: {what}", path.display())]
     Bad {
+        /// The file's path.
         path: PathBuf,
         /// The byte offset of the problem.
         at: usize,

@@ -14,7 +14,7 @@ use crate::{consensus::protocol::NodeStateEntry, storage::record::Votes};
 
 /// What a start finds in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct FoundState {
+pub struct FoundState {
     pub(crate) format: Format,
     /// Whether Aeron or an older release has written it last.
     pub(crate) has_other_writer: bool,
@@ -26,7 +26,7 @@ pub(crate) struct FoundState {
 
 /// What a start adds to the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Amendment {
+pub struct Amendment {
     /// The votes in the member record. Adding them is safe however old they are.
     pub(crate) votes: Votes,
     pub(crate) has_lost_cache: bool,
@@ -84,7 +84,7 @@ fn read_repaired(disk: &dyn Disk, directory: &Path) -> io::Result<Repaired> {
 ///
 /// Unsynced data counts as lost, unless the last run has synced its writes, has stopped cleanly, or has
 /// written through `cache`.
-pub(crate) fn survey(
+pub fn survey(
     disk: &dyn Disk,
     directory: &Path,
     cache: PageCache,
@@ -120,7 +120,7 @@ pub(crate) fn survey(
 }
 
 /// Returns the format and the Taranis entry of the file in a cluster directory, if there is one.
-pub(crate) fn inspect(
+pub fn inspect(
     disk: &dyn Disk,
     directory: &Path,
 ) -> Result<Option<(Format, NodeStateEntry)>, NodeStateError> {

@@ -20,34 +20,36 @@ use crate::{
 };
 
 /// The owner id of a backup node.
-pub(crate) const BACKUP: i32 = -1;
+pub const BACKUP: i32 = -1;
 
 /// The state of a member or a backup. The default is that of a node which has never run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Record {
-    pub(crate) ownership: Ownership,
+pub struct Record {
+    /// The cluster and the member that the directories belong to.
+    pub ownership: Ownership,
     /// `None` unless the member syncs its votes, because `node-state.dat` would often differ otherwise.
     pub(crate) votes: Option<Votes>,
     /// The ids of the static members that have written the log, in ascending order with commas between them.
-    pub(crate) member_ids: Option<String>,
+    pub member_ids: Option<String>,
     /// `None` if the members are static.
-    pub(crate) roster: Option<Stored>,
+    pub roster: Option<Stored>,
     pub(crate) former_roster: Option<FormerRoster>,
     pub(crate) lack: Option<Lack>,
     /// The recordings of the snapshots that a start could not load, until the member has done without them.
     pub(crate) passed_over: Vec<i64>,
     /// The fingerprint of the files at a clean stop. It is empty from each start on.
-    pub(crate) clean_stop: Vec<i64>,
+    pub clean_stop: Vec<i64>,
     /// The recordings to delete, as `archive_ops::store` lists them.
-    pub(crate) garbage: Vec<i64>,
+    pub garbage: Vec<i64>,
     /// The recordings of an unfinished snapshot install, as `module::snapshot::install` lists them.
     pub(crate) install: Vec<i64>,
 }
 
 /// To which cluster and node the directories belong.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Ownership {
-    pub(crate) claim: Claim,
+pub struct Ownership {
+    /// The cluster's identity, and whether it is confirmed.
+    pub claim: Claim,
     /// A member id, or [`BACKUP`].
     pub(crate) owner: Option<i32>,
     /// The generation of the archive that `recording.log` describes. It rises whenever a member goes on with
@@ -55,7 +57,8 @@ pub(crate) struct Ownership {
     pub(crate) generation: i64,
     /// The generation of the archive in the directory, unless that has not been used yet.
     pub(crate) archive_generation: Option<i64>,
-    pub(crate) origin: Option<Origin>,
+    /// The cluster from which a restore has brought the data.
+    pub origin: Option<Origin>,
     /// How the confirmed identity has replaced another.
     pub(crate) succession: Option<Succession>,
     /// Whether an election with this member makes a new cluster (09 §19.4 I 12).
@@ -64,14 +67,14 @@ pub(crate) struct Ownership {
 
 /// What shows a write to `node-state.dat` that the disk has lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Votes {
+pub struct Votes {
     pub(crate) term: i64,
     pub(crate) is_impaired: bool,
 }
 
 /// The roster of a node that has found its votes missing. It counts again if they return (09 §19.4 K 9).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FormerRoster {
+pub struct FormerRoster {
     /// The highest term in which the node is known to have taken part.
     pub(crate) term: i64,
     pub(crate) stored: Stored,
@@ -79,7 +82,7 @@ pub(crate) struct FormerRoster {
 
 /// The note of a member that has found data missing, and has not recovered since (09 §19.4 A).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Lack {
+pub struct Lack {
     pub(crate) is_accepted: bool,
     /// The position up to which the log may have been committed.
     pub(crate) position: i64,
@@ -88,7 +91,7 @@ pub(crate) struct Lack {
 
 /// The entries of `recording.log` for an archive that the member does not have at present.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct KeptLog {
+pub struct KeptLog {
     pub(crate) generation: i64,
     pub(crate) entries: Vec<Entry>,
 }

@@ -191,7 +191,7 @@ fn readable_pages(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
 
 impl Record {
     /// Returns the record in the bytes of one copy, if that is intact.
-    pub(crate) fn in_file(file: &[u8]) -> Option<Self> {
+    pub fn in_file(file: &[u8]) -> Option<Self> {
         Some(newest_in(file).ok()??.1.record)
     }
 }

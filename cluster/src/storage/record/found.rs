@@ -17,8 +17,10 @@ use crate::{
 
 /// One of a node's two directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Directory {
+pub enum Directory {
+    /// The cluster directory.
     Cluster,
+    /// The archive's directory.
     Archive,
 }
 
@@ -35,7 +37,7 @@ struct Held {
 
 /// The record of a stopped node.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub struct Found {
     pub(crate) record: Record,
     /// The directory whose copy is from an earlier time than the other.
     pub(crate) outdated: Option<Directory>,
@@ -253,7 +255,7 @@ impl FormerRoster {
 
 /// Changes the record of a stopped node, whose directories are locked. An archive directory without a copy
 /// gets none, because its archive may run in another process. This function blocks.
-pub(crate) fn edit(
+pub fn edit(
     disk: &mut dyn Disk,
     directories: Directories<'_>,
     change: impl FnOnce(&mut Record),
@@ -272,6 +274,6 @@ pub(crate) fn edit(
 }
 
 /// Returns the record in one directory, which is the default if there is none. This function blocks.
-pub(crate) fn read_in(disk: &dyn Disk, directory: &Path) -> Result<Record, StorageError> {
+pub fn read_in(disk: &dyn Disk, directory: &Path) -> Result<Record, StorageError> {
     Ok(Found::read(disk, Directories::new(directory, None))?.record)
 }

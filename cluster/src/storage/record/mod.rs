@@ -22,17 +22,18 @@ mod writer;
 
 use std::path::Path;
 
-pub(crate) use self::{
+pub use self::{
     content::{BACKUP, FormerRoster, KeptLog, Lack, Ownership, Record, Votes},
     found::{Directory, Found, edit, read_in},
     writer::{Part, RecordWriter},
 };
 
-pub(crate) const FILE_NAME: &str = "member-record.dat";
+/// The file's name in both directories.
+pub const FILE_NAME: &str = "member-record.dat";
 
 /// The directories of a node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Directories<'a> {
+pub struct Directories<'a> {
     pub(crate) cluster: &'a Path,
     /// `None` if the archive runs in another process.
     pub(crate) archive: Option<&'a Path>,
@@ -44,7 +45,7 @@ impl<'a> Directories<'a> {
     }
 
     /// Returns the directories of a node that has run its archive itself.
-    pub(crate) const fn both(cluster: &'a Path, archive: &'a Path) -> Self {
+    pub const fn both(cluster: &'a Path, archive: &'a Path) -> Self {
         Self::new(cluster, Some(archive))
     }
 }

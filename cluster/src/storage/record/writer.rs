@@ -13,7 +13,7 @@ use crate::storage::file_writer::{AsyncFile, FileWriter, WriteFailed};
 
 /// A value in the record, as the component that owns it has set it.
 #[derive(Debug, Default)]
-pub(crate) struct Part<T> {
+pub struct Part<T> {
     value: T,
     progress: Progress,
 }
@@ -58,7 +58,7 @@ impl<T: PartialEq> Part<T> {
 /// # Threading
 /// It is owned by a single agent.
 #[derive(Debug)]
-pub(crate) struct RecordWriter {
+pub struct RecordWriter {
     /// The record with all parts that have been carried.
     record: Record,
     has_changed: bool,

@@ -19,7 +19,8 @@ use crate::storage::{
     whole_file,
 };
 
-pub(crate) const FILE_NAME: &str = "recording.log.copy";
+/// The copy's name in the cluster directory.
+pub const FILE_NAME: &str = "recording.log.copy";
 const HEADER_LENGTH: usize = 12;
 /// The most bytes that are tried in a damaged copy. `recording.log` may differ in a whole sector.
 const CORRECTIONS_MAX: usize = 1024;

@@ -13,7 +13,7 @@ pub const ALIGNMENT: usize = 64;
 /// The maximum length of an archive endpoint, in bytes.
 pub(crate) const ENDPOINT_LENGTH_MAX: usize = ENTRY_LENGTH_MAX - FIXED_LENGTH - 4;
 /// The `serviceId` of `TERM` entries and of the consensus module's snapshots.
-pub(crate) const NO_SERVICE: i32 = -1;
+pub const NO_SERVICE: i32 = -1;
 
 const ENTRY_LENGTH_MAX: usize = 4096;
 const FIXED_LENGTH: usize = 48;
@@ -188,7 +188,7 @@ pub fn entries(file: &[u8]) -> Result<Vec<Entry>, BadRecordingLog> {
 }
 
 /// Encodes the entries as a whole file.
-pub(crate) fn image(entries: &[Entry]) -> Vec<u8> {
+pub fn image(entries: &[Entry]) -> Vec<u8> {
     entries.iter().flat_map(Entry::encode).collect()
 }
 
@@ -381,7 +381,7 @@ impl Entry {
 
     /// Returns whether this is a valid `TERM` entry.
     #[must_use]
-    pub(crate) fn is_valid_term(&self) -> bool {
+    pub fn is_valid_term(&self) -> bool {
         self.is_valid && self.kind == Kind::Term
     }
 

@@ -6,10 +6,10 @@
 //! valid file. When the writes complete, the caller receives a value which proves that the change
 //! is on disk.
 
-pub(crate) mod copy;
+pub mod copy;
 mod invariants;
 pub mod layout;
-pub(crate) mod offline_edits;
+pub mod offline_edits;
 mod retention;
 mod snapshots;
 mod standby;

@@ -33,7 +33,7 @@ pub(crate) fn invalidate_latest(entries: &mut [Entry]) -> Option<i64> {
 
 /// Keeps only the newest snapshot and moves it to position 0, as the start of a new log. Returns
 /// its former position.
-pub(crate) fn seed(entries: &mut Vec<Entry>) -> Option<i64> {
+pub fn seed(entries: &mut Vec<Entry>) -> Option<i64> {
     let latest = latest(entries, Entry::is_valid_snapshot)?;
     entries.retain(|entry| entry.is_valid_snapshot() && entry.place() == latest);
     for entry in entries.iter_mut() {

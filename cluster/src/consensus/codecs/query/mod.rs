@@ -5,7 +5,7 @@
 //! each a 32-bit length followed by that many bytes. A query's entry holds the query. An answer's
 //! entry holds an [`AnswerCode`] in one byte, and then the answer or the reason for the failure.
 
-pub(crate) mod read_index;
+pub mod read_index;
 
 use taranis_runtime::sbe::{self, Encode as _, Message, MessageHeader};
 use taranis_transport::uri::{ChannelUri, keys};
@@ -116,7 +116,7 @@ fn length_field(length: usize) -> [u8; LENGTH_FIELD] {
 
 /// Appends a query's entry.
 #[inline]
-pub(crate) fn push_query(entries: &mut Vec<u8>, query: &[u8]) {
+pub fn push_query(entries: &mut Vec<u8>, query: &[u8]) {
     entries.extend_from_slice(&length_field(query.len()));
     entries.extend_from_slice(query);
 }
