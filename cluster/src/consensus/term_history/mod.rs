@@ -101,7 +101,7 @@ pub enum Change {
         to: i64,
     },
     /// Invalidates the entries whose base lies beyond the recorded log. The node must first record
-    /// in `node-state.dat` that it has lost log data (§19.4 D, D 1).
+    /// in `node-state.dat` that it has lost log data (§19.4 D).
     Invalidate {
         /// The append position. Entries whose base is above it are invalidated.
         above: i64,
