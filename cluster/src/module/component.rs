@@ -136,22 +136,41 @@ macro_rules! place {
 }
 pub(crate) use place;
 
+/// Borrows a resource mutably, unless only its owner may change it.
+macro_rules! borrow_mut {
+    ($all:ident.sessions) => {
+        compile_error!("only `sessions` changes its table: name a type of `sessions::access`")
+    };
+    ($all:ident.$field:ident) => {
+        &mut $crate::module::component::place!($all.$field)
+    };
+}
+pub(crate) use borrow_mut;
+
 /// Declares a struct with the lifetime `'a`, which borrows the named fields of [`Resources`]: the
-/// first list mutably, and the second for reading.
+/// first list mutably, and the second for reading. A component that has the session table changed
+/// names its kind of [`access`](super::sessions::access) last.
 macro_rules! needs {
-    (struct $name:ident; mut: $($changed:ident),+; ref: $($read:ident),+;) => {
+    (
+        struct $name:ident;
+        mut: $($changed:ident),+;
+        ref: $($read:ident),+;
+        $(sessions: $access:ident;)?
+    ) => {
         /// The resources that a component borrows.
         pub(crate) struct $name<'a> {
             $(pub(in crate::module) $changed: &'a mut $crate::module::component::type_of::$changed,)+
             $(pub(in crate::module) $read: &'a $crate::module::component::type_of::$read,)+
+            $(pub(in crate::module) sessions: $crate::module::sessions::access::$access<'a>,)?
         }
 
         impl<'a> From<&'a mut $crate::module::component::Resources> for $name<'a> {
             #[inline]
             fn from(all: &'a mut $crate::module::component::Resources) -> Self {
                 Self {
-                    $($changed: &mut $crate::module::component::place!(all.$changed),)+
+                    $($changed: $crate::module::component::borrow_mut!(all.$changed),)+
                     $($read: &$crate::module::component::place!(all.$read),)+
+                    $(sessions: $crate::module::sessions::access::$access::from(&mut all.sessions),)?
                 }
             }
         }

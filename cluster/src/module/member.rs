@@ -22,6 +22,7 @@ use super::{
     log::{self, positions::LogPositions},
     monitoring::statistics::Statistics,
     peers::{inbox::Inbox, messages::FromMember},
+    sessions::access::{MemberAccess, StartupAccess},
     votes::UnsentVotes,
     wake::{Pacing, Urgency},
 };
@@ -62,8 +63,9 @@ impl RunningMember {
     /// `faults` are the errors from startup that have not been reported yet.
     pub(crate) fn new(mut all: Resources, faults: VecDeque<String>) -> Self {
         all.counters.on_election();
-        all.sessions.use_secret_ids(all.files.entropy, &mut all.rng);
-        (all.sessions.nodes_mut().known_mut()).load(all.files.backups.found(), all.now);
+        let mut sessions = StartupAccess::from(&mut all.sessions);
+        sessions.use_secret_ids(all.files.entropy, &mut all.rng);
+        sessions.load_known_backups(all.files.backups.found(), all.now);
         let interval_ns = all.election.settings().leader_heartbeat_interval_ns;
         let mut member = Self {
             components: Components::new(&mut all),
@@ -498,7 +500,7 @@ impl RunningMember {
 
     fn collect_faults(&mut self) {
         let all = &mut self.all;
-        for fault in all.sessions.take_faults() {
+        for fault in MemberAccess::from(&mut all.sessions).take_faults() {
             if fault.ends_leadership() && all.election.leads() {
                 self.fatal = Some(ModuleError::LogEnded);
             }
@@ -552,7 +554,8 @@ impl RunningMember {
         all.files.work(cycle)?;
         // A service that is behind would otherwise block in a request, and answer no further message.
         let work = all.services.poll(&mut all.requests, &mut all.faults);
-        Ok(work + all.sessions.retry_handover_notices(all.log.time(all.now)))
+        let time = all.log.time(all.now);
+        Ok(work + MemberAccess::from(&mut all.sessions).retry_handover_notices(time))
     }
 
     /// Runs one more duty cycle of a member that is being closed, and returns whether it needs

@@ -7,7 +7,7 @@ use super::{
     events::Event,
     leadership::failed_copies,
     member::RunningMember,
-    sessions::{NotAppended, TermBeginning},
+    sessions::{NotAppended, TermBeginning, access::MemberAccess},
 };
 use crate::{
     consensus::{
@@ -93,7 +93,7 @@ impl RunningMember {
         if all.election.leads() {
             all.log.on_leader_commit(committed);
             all.counters.propose_commit(committed);
-            all.sessions.sweep(committed);
+            MemberAccess::from(&mut all.sessions).sweep(committed);
             all.requests.sweep(committed.position());
         }
     }

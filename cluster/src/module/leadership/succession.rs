@@ -14,8 +14,9 @@ use crate::{
 
 needs! {
     struct SuccessionNeeds;
-    mut: sessions, control, outbox;
+    mut: control, outbox;
     ref: now, election;
+    sessions: TransferAccess;
 }
 
 /// The time until which this member expects to become leader, if it does.

@@ -57,8 +57,9 @@ fn wanted(toggle: i64) -> Option<Option<i32>> {
 
 needs! {
     struct TransfersNeeds;
-    mut: peers, sessions, control, faults, outbox;
+    mut: peers, control, faults, outbox;
     ref: own, services, leader_log, log, now, counters, election, member_states, comparison;
+    sessions: TransferAccess;
 }
 
 /// The component that transfers this member's leadership.

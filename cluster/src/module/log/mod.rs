@@ -24,7 +24,7 @@ use super::{
     error::ModuleError,
     faults::Faults,
     services::requests::ServiceRequests,
-    sessions::{Sessions, Time},
+    sessions::{Time, access::LogAccess},
 };
 use crate::{
     archive_ops::recording::LogRecording,
@@ -394,7 +394,7 @@ impl Log {
     pub(crate) fn read(
         &mut self,
         limit: i64,
-        sessions: &mut Sessions,
+        sessions: &mut LogAccess<'_>,
         requests: &mut ServiceRequests,
     ) -> Result<Read, ModuleError> {
         let Some(reading) = &mut self.reading else {
@@ -434,7 +434,7 @@ impl Log {
                     }
                     assembler.on_controlled_fragment(fragment, &mut on_event)
                 });
-        sessions.callers_mut().on_polled(torn);
+        sessions.on_log_polled(torn);
         read.fragments = fragments;
         if let Some(Event::Term(TermEvent { base: 0, .. })) = read.event {
             self.first_time.get_or_insert(self.latest_time);
@@ -451,7 +451,7 @@ impl Log {
 fn follow(
     event: &Fragment<'_>,
     convention: LogCompatibility,
-    sessions: &mut Sessions,
+    sessions: &mut LogAccess<'_>,
     requests: &mut ServiceRequests,
     time: &mut i64,
     version: &mut LogVersion,
@@ -485,8 +485,7 @@ fn follow(
         }
         LogEvent::ClusterActionRequest(action) => return Ok(Some(Event::Action(action))),
         LogEvent::Unknown(_) => sessions
-            .callers_mut()
-            .on_entry(event.payload)
+            .on_caller_entry(event.payload)
             .map_err(unreadable)?,
         // This event comes from older versions of Aeron Cluster.
         LogEvent::MembershipChangeEvent(_) => {}

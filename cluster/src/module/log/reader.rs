@@ -15,8 +15,9 @@ use crate::{
 
 needs! {
     struct LogReaderNeeds;
-    mut: requests, recording, log, sessions, counters, outbox;
+    mut: requests, recording, log, counters, outbox;
     ref: control, bound;
+    sessions: LogAccess;
 }
 
 /// The component that applies the live log of a follower, or a replay.
@@ -55,7 +56,7 @@ impl Component for LogReader {
         let limit = needs.bound.up_to(needs.recording.recorded().position());
         let read = needs
             .log
-            .read(limit.position(), needs.sessions, needs.requests)?;
+            .read(limit.position(), &mut needs.sessions, needs.requests)?;
         needs
             .counters
             .propose_commit(needs.bound.up_to(needs.log.applied()));

@@ -14,7 +14,10 @@ use crate::{
     module::{
         MemberRole,
         component::Resources,
-        sessions::limits::{Limited, Places},
+        sessions::{
+            access::MemberAccess,
+            limits::{Limited, Places},
+        },
     },
     storage::recording_log::{RecordingLog, SnapshotEntry},
     timings::Timings,
@@ -257,7 +260,7 @@ impl Statistics {
         if now_ns >= self.next_count_ns {
             self.next_count_ns = now_ns.saturating_add(SEARCH_INTERVAL_NS);
             self.used = TABLES.map(|it| Places(&all.sessions, it).used());
-            let problem = all.sessions.limit_problem(all.election.leads());
+            let problem = MemberAccess::from(&mut all.sessions).limit_problem(all.election.leads());
             self.limits.show(problem, &all.counters, now_ns);
         }
     }

@@ -36,9 +36,10 @@ use crate::{
 
 needs! {
     struct BackupQueriesNeeds;
-    mut: sessions, peers, backups_file, outbox;
+    mut: peers, backups_file, outbox;
     ref: aeron, context, members, recording, log, now, recording_log, control, election, comparison,
         repair_start;
+    sessions: BackupAccess;
 }
 
 /// The component that answers the requests of members, backup nodes and standby nodes.
@@ -96,7 +97,7 @@ impl Component for BackupQueries {
                 answer.extend(trailer.to_bytes());
                 answer
             });
-        if let Some(text) = needs.sessions.nodes_mut().known_mut().take_text(*needs.now) {
+        if let Some(text) = needs.sessions.take_known_backups(*needs.now) {
             needs.backups_file.store(&text);
         }
         Ok(work)

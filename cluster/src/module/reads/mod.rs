@@ -27,8 +27,9 @@ const RETRY_NS: i64 = 20_000_000;
 
 needs! {
     struct ReadsNeeds;
-    mut: peers, sessions, rng, faults;
+    mut: peers, rng, faults;
     ref: context, own, services, now, election, comparison;
+    sessions: QueryAccess;
 }
 
 impl<'a> ReadsNeeds<'a> {
@@ -78,7 +79,7 @@ impl Component for Reads {
 
     fn on_election(&mut self, _: i64, needs: &mut ReadsNeeds<'_>) {
         if let Some(pipeline) = &mut self.0 {
-            pipeline.drop_queries(needs.sessions);
+            pipeline.drop_queries(&mut needs.sessions);
         }
     }
 

@@ -18,7 +18,7 @@ use crate::{
     module::{
         component::Due,
         error::ModuleError,
-        sessions::{Batch, Sessions},
+        sessions::{Batch, access::QueryAccess},
     },
 };
 
@@ -76,7 +76,7 @@ impl Pipeline {
         Ok(work + self.perform(needs) + self.pass_on(needs)?)
     }
 
-    pub(super) fn drop_queries(&mut self, sessions: &mut Sessions) {
+    pub(super) fn drop_queries(&mut self, sessions: &mut QueryAccess<'_>) {
         self.protocol.abandon_queries();
         let unconfirmed = self.unconfirmed.drain(..).map(|(_, batch)| batch);
         for batch in unconfirmed.chain(self.ready.drain(..)) {

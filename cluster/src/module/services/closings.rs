@@ -8,8 +8,9 @@ use crate::module::{
 
 needs! {
     struct ServiceClosingsNeeds;
-    mut: services, leader_log, sessions;
+    mut: services, leader_log;
     ref: log, now, control, election;
+    sessions: ServiceAccess;
 }
 
 /// The component that passes the services' close requests to the session table.

@@ -1,7 +1,7 @@
 //! The calls through which the consensus module drives the parts of the session table, apart from
 //! the log's events and the ingress.
 
-use taranis_runtime::cycle::Rng;
+use taranis_runtime::{clock::Now, cycle::Rng, sbe::Malformed};
 
 use super::{
     admin::SnapshotRequest,
@@ -13,15 +13,19 @@ use super::{
     table::{Sessions, Time},
     transfer::Handover,
 };
-use crate::consensus::{
-    codecs::{CloseReason, ingress::ChallengeResponse, query::AnswerCode},
-    identity::Identity,
+use crate::{
+    consensus::{
+        codecs::{CloseReason, ingress::ChallengeResponse, query::AnswerCode},
+        exactly_once::TornEntry,
+        identity::Identity,
+    },
+    storage::recording_log::layout::Entry,
 };
 
 impl Sessions {
     /// Sends pending redirects and rejections to clients that have connected, and drops those that
     /// have timed out. Does nothing while the leader is unknown. Returns the work count.
-    pub(crate) fn send_answers(&mut self, time: Time) -> usize {
+    pub(super) fn send_answers(&mut self, time: Time) -> usize {
         if self.leader_member_id().is_none() {
             return 0;
         }
@@ -33,7 +37,7 @@ impl Sessions {
     /// It opens sessions for connected and authenticated clients, closes sessions that have timed
     /// out or are closing, and sends pending events to the other clients. One call handles a
     /// bounded number of sessions, and the next call continues with the others.
-    pub(crate) fn check(&mut self, log: &mut LogPublisher, time: Time) -> usize {
+    pub(super) fn check(&mut self, log: &mut LogPublisher, time: Time) -> usize {
         if !log.has_begun() {
             return 0;
         }
@@ -93,7 +97,7 @@ impl Sessions {
     }
 
     /// Marks all sessions as closing, so that this member contacts none of their clients when it leads.
-    pub(in crate::module) fn close_all(&mut self) {
+    pub(super) fn close_all(&mut self) {
         (self.open).for_each_mut(|session| self.upkeep.close(session, CloseReason::Timeout));
     }
 
@@ -103,32 +107,28 @@ impl Sessions {
     }
 
     /// Enables resume tokens, and secret session ids if clients are authenticated.
-    pub(in crate::module) fn use_secret_ids(&mut self, entropy: Entropy, seeded: &mut Rng) {
+    pub(super) fn use_secret_ids(&mut self, entropy: Entropy, seeded: &mut Rng) {
         self.ids.use_key(entropy.key(seeded));
     }
 
     /// Removes and returns the pending snapshot requests.
-    pub(crate) fn take_snapshot_requests(&mut self) -> Vec<SnapshotRequest> {
+    pub(super) fn take_snapshot_requests(&mut self) -> Vec<SnapshotRequest> {
         self.admin.take()
     }
 
     /// Responds to a snapshot request. `is_taken` is whether the snapshot will be taken.
-    pub(crate) fn answer_snapshot_request(&self, request: SnapshotRequest, is_taken: bool) {
+    pub(super) fn answer_snapshot_request(&self, request: SnapshotRequest, is_taken: bool) {
         request.answer(&self.open, is_taken);
     }
 
     /// Handles a request from a backup or standby node.
-    pub(in crate::module) fn on_node_request(&mut self, request: NodeRequest, time: Time) {
+    pub(super) fn on_node_request(&mut self, request: NodeRequest, time: Time) {
         self.nodes
             .on_request(request, &mut self.authentication, &mut self.messenger, time);
     }
 
     /// Handles a challenge response from a backup or standby node on the consensus stream.
-    pub(in crate::module) fn on_challenge_response(
-        &mut self,
-        response: &ChallengeResponse<'_>,
-        time: Time,
-    ) {
+    pub(super) fn on_challenge_response(&mut self, response: &ChallengeResponse<'_>, time: Time) {
         let requests = self.nodes.iter_mut();
         self.authentication
             .on_challenge_response(requests, None, response, time);
@@ -136,7 +136,7 @@ impl Sessions {
 
     /// Advances each backup and standby request, and returns the work count. `answer` encodes the
     /// backup response for a correlation id and a maximum snapshot position, with or without the voters.
-    pub(in crate::module) fn answer_backups(
+    pub(super) fn answer_backups(
         &mut self,
         time: Time,
         answer: impl Fn(i64, i64, bool) -> Vec<u8>,
@@ -150,24 +150,40 @@ impl Sessions {
         &self.nodes
     }
 
-    pub(in crate::module) const fn nodes_mut(&mut self) -> &mut NodeRequests {
-        &mut self.nodes
+    /// Loads the known backups from the text of their file.
+    pub(super) fn load_known_backups(&mut self, text: &str, now: Now) {
+        self.nodes.known_mut().load(text, now);
+    }
+
+    /// Returns the text for the file of the known backups, if that is to be written.
+    pub(super) fn take_known_backups(&mut self, now: Now) -> Option<String> {
+        self.nodes.known_mut().take_text(now)
+    }
+
+    /// See [`NodeRequests::next_standby_snapshot`].
+    pub(super) fn next_standby_snapshot(
+        &mut self,
+        applied: i64,
+        now_ns: i64,
+        delay_ns: i64,
+    ) -> Option<Vec<Entry>> {
+        self.nodes.next_standby_snapshot(applied, now_ns, delay_ns)
     }
 
     /// See [`Handover::announce`].
-    pub(in crate::module) fn announce_transfer(&self) {
+    pub(super) fn announce_transfer(&self) {
         Handover::announce(&self.open, self.messenger.leadership_term_id());
     }
 
     /// See [`Handover::take_leave`].
-    pub(in crate::module) fn take_leave(&mut self, time: Time, are_answers_pending: bool) {
+    pub(super) fn take_leave(&mut self, time: Time, are_answers_pending: bool) {
         let term = self.messenger.leadership_term_id();
         self.handover
             .take_leave(&mut self.open, term, are_answers_pending, time.mono_ns);
     }
 
     /// See [`Handover::retry_notices`].
-    pub(in crate::module) fn retry_handover_notices(&mut self, time: Time) -> usize {
+    pub(super) fn retry_handover_notices(&mut self, time: Time) -> usize {
         self.handover.retry_notices(&self.messenger, time.mono_ns)
     }
 
@@ -178,7 +194,7 @@ impl Sessions {
     }
 
     /// See [`Handover::invite`].
-    pub(in crate::module) fn invite(&mut self) -> usize {
+    pub(super) fn invite(&mut self) -> usize {
         self.handover.invite(&mut self.open, &self.messenger)
     }
 
@@ -194,26 +210,21 @@ impl Sessions {
     }
 
     /// Accepts the queries whose sessions a follower has learned of since they arrived.
-    pub(in crate::module) fn review_early_queries(&mut self, now_ns: i64) {
+    pub(super) fn review_early_queries(&mut self, now_ns: i64) {
         self.queries.review_early(&self.open, now_ns);
     }
 
     /// Takes the oldest batch of queries. It counts against the limit until it is released.
-    pub(in crate::module) fn take_queries(&mut self) -> Option<Batch> {
+    pub(super) fn take_queries(&mut self) -> Option<Batch> {
         self.queries.take()
     }
 
-    pub(in crate::module) fn release_queries(&mut self, batch: Batch) {
+    pub(super) fn release_queries(&mut self, batch: Batch) {
         self.queries.give_back(batch);
     }
 
     /// Tells a client why its queries are refused, and releases them.
-    pub(in crate::module) fn refuse_queries(
-        &mut self,
-        batch: Batch,
-        code: AnswerCode,
-        detail: &str,
-    ) {
+    pub(super) fn refuse_queries(&mut self, batch: Batch, code: AnswerCode, detail: &str) {
         queries::refuse(&batch, &mut self.open, &mut self.messenger, code, detail);
         self.release_queries(batch);
     }
@@ -223,7 +234,26 @@ impl Sessions {
         &self.callers
     }
 
-    pub(in crate::module) const fn callers_mut(&mut self) -> &mut Callers {
-        &mut self.callers
+    /// See [`Callers::on_entry`].
+    #[inline]
+    pub(super) fn on_caller_entry(&mut self, entry: &[u8]) -> Result<(), Malformed> {
+        self.callers.on_entry(entry)
+    }
+
+    /// Ends a poll of the log that began with [`Callers::torn_entry`].
+    #[inline]
+    pub(super) fn on_log_polled(&mut self, watcher: TornEntry) {
+        self.callers.table.on_polled(watcher);
+    }
+
+    /// See [`Callers::load`].
+    pub(super) fn load_caller(&mut self, record: &[u8]) -> Result<(), Malformed> {
+        self.callers.load(record)
+    }
+
+    /// Sets whether a client without a principal gets that of its key (09 §19.4 Y 18).
+    #[inline]
+    pub(super) const fn set_names_keys(&mut self, names_keys: bool) {
+        self.names_keys = names_keys;
     }
 }

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! Start with [`Sessions`], the session table, which the consensus module's agent drives. It never
-//! blocks and reads no clock: each call passes in what it needs, including the `Time`.
+//! blocks and reads no clock: each call passes in what it needs, including the `Time`. Only the code
+//! in this folder can change it. [`access`] lists what the rest of the module may ask of it.
 //!
 //! `Sessions` only dispatches to these parts, each of which has its own state:
 //!
@@ -24,6 +25,7 @@
 //! | `transfer` | The messages to clients during a leadership transfer |
 //! | `messenger` | What all parts need to send an event or to report an error |
 
+pub(super) mod access;
 mod admin;
 mod answers;
 mod backups;
@@ -50,7 +52,7 @@ mod tests;
 pub(super) mod upkeep;
 
 pub(crate) use backups::node_request::{NodeRequest, RequestKind};
-pub(crate) use callers::CallerBinding;
+pub(crate) use callers::{Binder, CallerBinding};
 pub(crate) use fault::SessionFault;
 pub(crate) use ingress::Ingress;
 pub(crate) use log_publisher::{LastMessage, LogPublisher, NotAppended, TermBeginning};

@@ -44,7 +44,7 @@ impl Sessions {
     /// A leader reads nothing until it has appended its term's first event, because it may not
     /// respond before then. A message that the log back-pressures stays in its image and is read
     /// again.
-    pub(crate) fn poll_ingress(
+    pub(super) fn poll_ingress(
         &mut self,
         ingress: &mut Ingress,
         mut role: SessionRole<'_>,

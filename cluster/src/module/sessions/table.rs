@@ -122,14 +122,14 @@ impl Sessions {
     }
 
     /// Returns the problem of a leader that has refused a client, for as long as that table stays full.
-    pub(crate) fn limit_problem(&mut self, leads: bool) -> Option<Problem> {
+    pub(super) fn limit_problem(&mut self, leads: bool) -> Option<Problem> {
         let problem = Places(self, self.refused_for?).problem().filter(|_| leads);
         self.refused_for.take_if(|_| problem.is_none());
         problem
     }
 
     /// Sets the authenticator and the authorisation service for all later requests.
-    pub(crate) fn guard(&mut self, access_control: AccessControl) {
+    pub(super) fn guard(&mut self, access_control: AccessControl) {
         self.authentication.set_access_control(access_control);
     }
 
@@ -162,17 +162,17 @@ impl Sessions {
 
     /// Replaces the members whose streams are protected, and whose endpoints later redirects and
     /// `NewLeaderEvent`s list.
-    pub(in crate::module) fn set_members(&mut self, members: &Members) {
+    pub(super) fn set_members(&mut self, members: &Members) {
         self.messenger.set_members(members);
     }
 
     /// Drains the queued errors. The caller must check each with [`SessionFault::ends_leadership`].
-    pub(crate) fn take_faults(&mut self) -> impl Iterator<Item = SessionFault> + '_ {
+    pub(super) fn take_faults(&mut self) -> impl Iterator<Item = SessionFault> + '_ {
         self.messenger.take_faults()
     }
 
     /// Applies a session open event from the log. `position` is the log position after the event.
-    pub(crate) fn on_session_open(&mut self, event: &SessionOpenEvent<'_>, position: i64) {
+    pub(super) fn on_session_open(&mut self, event: &SessionOpenEvent<'_>, position: i64) {
         let session = ClusterSession::opened(event, position);
         self.ids.on_committed(session.id.saturating_add(1));
         self.upkeep.watch(&session);
@@ -180,13 +180,13 @@ impl Sessions {
     }
 
     /// Applies a session close event from the log. An unknown session is ignored.
-    pub(crate) fn on_session_close(&mut self, event: &SessionCloseEvent) {
+    pub(super) fn on_session_close(&mut self, event: &SessionCloseEvent) {
         self.open.remove(event.cluster_session_id);
     }
 
     /// Updates a session's last activity time from an entry of the log with `count` messages. Service
     /// messages, which have negative ids, are ignored.
-    pub(crate) fn on_session_messages(&mut self, id: i64, timestamp: i64, count: usize) {
+    pub(super) fn on_session_messages(&mut self, id: i64, timestamp: i64, count: usize) {
         if let Some(session) = self.open.get_mut(id) {
             session.time_of_last_activity = timestamp;
         }
@@ -194,7 +194,7 @@ impl Sessions {
     }
 
     /// Loads a session from a snapshot. A record with a close reason is loaded as closing.
-    pub(crate) fn load_session(&mut self, record: &snapshot::ClusterSession<'_>) {
+    pub(super) fn load_session(&mut self, record: &snapshot::ClusterSession<'_>) {
         let event = SessionOpenEvent {
             leadership_term_id: self.messenger.leadership_term_id(),
             correlation_id: record.correlation_id,
@@ -213,13 +213,13 @@ impl Sessions {
     }
 
     /// Sets the next session id from a snapshot.
-    pub(crate) fn load_next_session_id(&mut self, next_session_id: i64) {
+    pub(super) fn load_next_session_id(&mut self, next_session_id: i64) {
         self.ids.load(next_session_id);
     }
 
     /// Extends all session timeouts by the time since `since_ns`, in which the ingress was not
     /// polled.
-    pub(crate) fn extend_timeouts(&mut self, since_ns: i64, now_ns: i64) {
+    pub(super) fn extend_timeouts(&mut self, since_ns: i64, now_ns: i64) {
         self.open.for_each_mut(|session| {
             session.heard_ns = now_ns.min(session.heard_ns + (now_ns - since_ns));
         });
@@ -249,7 +249,7 @@ impl Sessions {
     }
 
     /// Advances the commit position, and notifies clients whose open events are now committed.
-    pub(crate) fn sweep(&mut self, committed: Committed) {
+    pub(super) fn sweep(&mut self, committed: Committed) {
         self.callers.table.commit(committed.position());
         if let Some(next) = self.open.sweep(committed.position()) {
             self.ids.on_committed(next);
@@ -261,7 +261,7 @@ impl Sessions {
 
     /// Handles a service's request to close a session. Every member marks the session as closing,
     /// and the leader, in state ACTIVE, appends the close event.
-    pub(crate) fn on_service_close(
+    pub(super) fn on_service_close(
         &mut self,
         cluster_session_id: i64,
         role: SessionRole<'_>,
@@ -283,7 +283,7 @@ impl Sessions {
     /// Sessions opened after that position and pending connect requests are closed, and closes
     /// appended after it are undone. All egress publications are closed, unless this member expects
     /// to lead.
-    pub(crate) fn prepare_for_election(&mut self, log_position: i64) {
+    pub(super) fn prepare_for_election(&mut self, log_position: i64) {
         let keeps_egress = self.handover.expects_to_lead();
         if let Some(next) = self
             .open
@@ -299,7 +299,7 @@ impl Sessions {
 
     /// Makes this member the leader. It connects to the clients of all open sessions and notifies
     /// them. Clients that are gone time out, even after a restart of the whole cluster.
-    pub(crate) fn lead(&mut self, leadership_term_id: i64, time: Time) {
+    pub(super) fn lead(&mut self, leadership_term_id: i64, time: Time) {
         let &ModuleContext {
             member_id,
             cluster_id,
@@ -325,7 +325,7 @@ impl Sessions {
     }
 
     /// Records the leadership term and the leader that this member now follows.
-    pub(crate) fn follow(&mut self, leadership_term_id: i64, leader_member_id: i32) {
+    pub(super) fn follow(&mut self, leadership_term_id: i64, leader_member_id: i32) {
         self.messenger.follow(leadership_term_id, leader_member_id);
         if self.messenger.leads() {
             self.upkeep.lead(&self.open);

@@ -14,8 +14,9 @@ use crate::{
 
 needs! {
     struct ClientsNeeds;
-    mut: leader_log, sessions;
+    mut: leader_log;
     ref: own, members, log, now, control, counters, election, peers;
+    sessions: UpkeepAccess;
 }
 
 /// The component that opens sessions, times them out, and sends their clients' events.
@@ -75,7 +76,7 @@ impl Component for Clients {
         } else if let Some(since_ns) = self.paused_ns.take() {
             needs.sessions.extend_timeouts(since_ns, time.mono_ns);
         }
-        let sessions = &mut *needs.sessions;
+        let sessions = &mut needs.sessions;
         sessions.set_identity(needs.peers.identity().identity());
         let mut work = sessions.retry_handover_notices(time) + sessions.send_answers(time);
         if may_append && let Some(log) = needs.leader_log.publisher_mut() {

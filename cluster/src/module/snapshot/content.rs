@@ -15,7 +15,10 @@ use crate::{
         time_unit::LogCompatibility,
     },
     module::{
-        error::ModuleError, faults::Faults, services::requests::ServiceRequests, sessions::Sessions,
+        error::ModuleError,
+        faults::Faults,
+        services::requests::ServiceRequests,
+        sessions::{Sessions, access::StartupAccess},
     },
     storage::recording_log::At,
 };
@@ -116,7 +119,7 @@ impl Content {
 pub(crate) fn load(
     pieces: &[Vec<u8>],
     at: At,
-    sessions: &mut Sessions,
+    sessions: &mut StartupAccess<'_>,
     requests: &mut ServiceRequests,
 ) -> Result<(), ModuleError> {
     let mut service = 0;
@@ -133,7 +136,7 @@ pub(crate) fn load(
                 sessions.load_session(&session);
             }
             Ok(SnapshotRecord::Unknown(_)) => {
-                let (loaded, stream) = (sessions.callers_mut().load(piece), "snapshot");
+                let (loaded, stream) = (sessions.load_caller(piece), "snapshot");
                 loaded.map_err(|malformed| ModuleError::Malformed { stream, malformed })?;
             }
             Ok(record) => requests.load(&record, &mut service)?,

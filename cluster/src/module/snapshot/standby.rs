@@ -22,8 +22,9 @@ use crate::{
 
 needs! {
     struct StandbySnapshotsNeeds;
-    mut: archive, recording_log, store, sessions, counters, faults, outbox;
+    mut: archive, recording_log, store, counters, faults, outbox;
     ref: aeron, context, own, login, log, now, control, election;
+    sessions: StandbyAccess;
 }
 
 /// The component that notes the snapshots of standby nodes, and copies one on command.
@@ -142,8 +143,10 @@ impl StandbySnapshotsNeeds<'_> {
             .standby_snapshot_notification_processing_delay
             .0;
         let (applied, now_ns) = (self.log.applied(), self.now.mono_ns);
-        let nodes = self.sessions.nodes_mut();
-        while let Some(parts) = nodes.next_standby_snapshot(applied, now_ns, delay_ns) {
+        while let Some(parts) = self
+            .sessions
+            .next_standby_snapshot(applied, now_ns, delay_ns)
+        {
             self.recording_log.write_standby_snapshot(&parts);
             self.counters.on_standby_snapshot();
             noted += 1;

@@ -63,7 +63,7 @@ use crate::{
         services::{
             self, Services, history::Comparisons, replays::Replays, requests::ServiceRequests,
         },
-        sessions::Sessions,
+        sessions::{Sessions, access::StartupAccess},
         snapshot::{self, LoadedSnapshot, SnapshotLoader},
         timers::cluster_clock::ClusterClock,
     },
@@ -538,10 +538,11 @@ impl Starting {
         }
         let (archive, aeron) = (self.archive.context(), self.aeron.clone());
         let mut sessions = Sessions::new(&self.context, archive, &self.members, aeron);
-        sessions.guard(mem::take(&mut self.access_control));
+        let mut loading = StartupAccess::from(&mut sessions);
+        loading.guard(mem::take(&mut self.access_control));
         let log = self.log_at(recovering.restored.as_ref());
         if let Some(LoadedSnapshot { set, pieces }) = recovering.restored {
-            snapshot::load(&pieces, set.at, &mut sessions, &mut recovering.requests)?;
+            snapshot::load(&pieces, set.at, &mut loading, &mut recovering.requests)?;
             recovering.counters.set_term(set.at.leadership_term_id);
             let member = self.context.member_id;
             tracing::info!(

@@ -105,7 +105,7 @@ fn read_log(world: &mut World) {
     let mut sessions = Sessions::new(&world.context, archive, members, world.aeron.clone());
     world
         .log
-        .read(END, &mut sessions, &mut world.requests)
+        .read(END, &mut (&mut sessions).into(), &mut world.requests)
         .unwrap();
 }
 

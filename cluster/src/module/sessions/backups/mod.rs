@@ -73,7 +73,7 @@ impl NodeRequests {
         &self.known
     }
 
-    pub(crate) const fn known_mut(&mut self) -> &mut KnownBackups {
+    pub(super) const fn known_mut(&mut self) -> &mut KnownBackups {
         &mut self.known
     }
 
@@ -93,7 +93,7 @@ impl NodeRequests {
 
     /// Removes a standby snapshot whose log position has been committed for `delay_ns`, and returns
     /// its recording log entries.
-    pub(crate) fn next_standby_snapshot(
+    pub(super) fn next_standby_snapshot(
         &mut self,
         committed: i64,
         now_ns: i64,

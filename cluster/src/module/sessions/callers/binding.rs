@@ -1,6 +1,6 @@
-//! The component that appends a leader's entries about callers to the log (09 §19.4 O 2, O 6).
+//! Appends a leader's entries about callers to the log (09 §19.4 O 2, O 6).
 
-use taranis_runtime::{clock::Now, sbe::Message};
+use taranis_runtime::{readiness::Due, sbe::Message};
 
 use super::{
     departures::Departures,
@@ -15,27 +15,17 @@ use crate::{
         exactly_once::Change,
         rules::Rules,
     },
-    module::{
-        component::{Component, Due, needs},
-        error::ModuleError,
-        events::Event,
-        sessions::{
-            LogPublisher, SessionState, Sessions, Time,
-            limits::{Limited, Places},
-            open::check::SLICE,
-        },
+    module::sessions::{
+        LogPublisher, SessionState, Sessions, Time,
+        access::CallerAccess,
+        limits::{Limited, Places},
+        open::check::SLICE,
     },
 };
 
-needs! {
-    struct CallerBindingNeeds;
-    mut: leader_log, sessions;
-    ref: context, own, services, log, now, control, election;
-}
-
-/// The component that binds sessions to callers, and forgets callers.
+/// Binds sessions to callers, and forgets callers.
 #[derive(Debug, Default)]
-pub(crate) struct CallerBinding {
+pub(crate) struct Binder {
     replies: Replies,
     departures: Departures,
     /// The buffer in which entries are encoded.
@@ -44,52 +34,61 @@ pub(crate) struct CallerBinding {
     last_entry_end: Option<i64>,
 }
 
-impl Component for CallerBinding {
-    type Needs<'a> = CallerBindingNeeds<'a>;
-
+impl Binder {
     #[inline]
-    fn due(&self, needs: &CallerBindingNeeds<'_>) -> Due {
+    pub(crate) fn due(&self, sessions: &Sessions) -> Due {
         if self.replies.has_unsent() {
             Due::Pending
-        } else if needs.sessions.callers.table.is_empty() {
+        } else if sessions.callers.table.is_empty() {
             Due::Idle
         } else {
             Due::Periodic
         }
     }
 
+    /// Returns whether the entry that a response waits for is committed.
     #[inline]
-    fn has_input(&mut self, needs: &mut CallerBindingNeeds<'_>, _: Now) -> bool {
-        self.replies.has_committed(needs.sessions.open.committed()) || self.can_append(needs)
+    pub(crate) fn has_committed_reply(&self, sessions: &Sessions) -> bool {
+        self.replies.has_committed(sessions.open.committed())
     }
 
+    /// Returns whether something waits to be appended.
     #[inline]
-    fn is_urgent(&mut self, needs: &mut CallerBindingNeeds<'_>, now: Now) -> bool {
-        self.has_input(needs, now)
+    pub(crate) fn has_entries(&self, sessions: &Sessions) -> bool {
+        let callers = &sessions.callers;
+        let is_empty =
+            callers.binds.is_empty() && callers.gone.is_empty() && callers.receipts.is_empty();
+        !is_empty || self.last_entry_end.is_some()
     }
 
-    fn poll(&mut self, needs: &mut CallerBindingNeeds<'_>) -> Result<usize, ModuleError> {
-        let time = needs.log.time(*needs.now);
-        let Sessions { callers, open, .. } = &mut *needs.sessions;
+    /// Notes which callers have no session. A leader queues those that have timed out.
+    pub(crate) fn watch_departures(
+        &mut self,
+        access: &mut CallerAccess<'_>,
+        leads: bool,
+        now_ns: i64,
+        timeout_ns: i64,
+    ) {
+        let Sessions { callers, open, .. } = &mut *access.0;
         if !callers.table.is_empty() {
-            let (leads, timeout_ns) = (needs.election.leads(), needs.context.caller_timeout.0);
             self.departures
-                .poll(callers, open, leads, time.mono_ns, timeout_ns);
+                .poll(callers, open, leads, now_ns, timeout_ns);
         }
-        let mut work = 0;
-        if self.can_append(needs)
-            && let Some(log) = needs.leader_log.publisher_mut()
-        {
-            let supports_packs = needs.services.reports().supported().packs;
-            work += self.append(needs.sessions, log, time, supports_packs);
-        }
-        let services_position = || needs.services.slowest_position(needs.log);
-        Ok(work + self.replies.send(&needs.sessions.open, services_position))
     }
 
-    /// Clients bind again in the next term, and a caller that was not forgotten times out.
-    fn on_election(&mut self, log_position: i64, needs: &mut CallerBindingNeeds<'_>) {
-        let callers = &mut needs.sessions.callers;
+    /// See [`Replies::send`].
+    pub(crate) fn send_replies(
+        &mut self,
+        sessions: &Sessions,
+        services_position: impl Fn() -> Option<i64>,
+    ) -> usize {
+        self.replies.send(&sessions.open, services_position)
+    }
+
+    /// Rolls the callers back to `log_position`, and drops all requests. Clients bind again in the next
+    /// term, and a caller that was not forgotten times out.
+    pub(crate) fn on_election(&mut self, access: &mut CallerAccess<'_>, log_position: i64) {
+        let callers = &mut access.0.callers;
         callers.table.roll_back(log_position);
         callers.binds.clear();
         callers.gone.clear();
@@ -98,40 +97,20 @@ impl Component for CallerBinding {
         (self.replies, self.last_entry_end) = (Replies::default(), None);
     }
 
-    fn on_event(
-        &mut self,
-        event: &Event<'_>,
-        needs: &mut CallerBindingNeeds<'_>,
-    ) -> Result<(), ModuleError> {
-        if matches!(event, Event::Elected { leader, .. } if *leader == needs.own.id) {
-            needs.sessions.callers.table.lead();
-        }
-        Ok(())
-    }
-}
-
-impl CallerBinding {
-    /// Returns whether something waits to be appended, and the log has room.
-    #[inline]
-    fn can_append(&self, needs: &CallerBindingNeeds<'_>) -> bool {
-        let callers = &needs.sessions.callers;
-        let is_empty =
-            callers.binds.is_empty() && callers.gone.is_empty() && callers.receipts.is_empty();
-        if is_empty && self.last_entry_end.is_none() {
-            return false;
-        }
-
-        needs.election.leads() && needs.control.is_active() && needs.leader_log.has_room()
+    /// Notes that this member has become the leader.
+    pub(crate) fn lead(access: &mut CallerAccess<'_>) {
+        access.0.callers.table.lead();
     }
 
     /// Handles the next slice of the queued requests, and returns the work count.
-    fn append(
+    pub(crate) fn append(
         &mut self,
-        sessions: &mut Sessions,
+        access: &mut CallerAccess<'_>,
         log: &mut LogPublisher,
         time: Time,
         supports_packs: bool,
     ) -> usize {
+        let sessions = &mut *access.0;
         let mut work = 0;
         while work < SLICE
             && let Some((session, &bind)) = sessions.callers.binds.first()

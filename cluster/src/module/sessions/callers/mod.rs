@@ -1,9 +1,10 @@
 //! The consensus module's part in exactly-once requests (09 §19.4 O).
 //!
 //! [`Callers`] is the part of the session table that the ingress, the log and snapshots feed.
-//! [`CallerBinding`] is the component with which a leader binds and forgets callers.
+//! With a [`Binder`], a leader binds and forgets callers.
 
 mod binding;
+mod component;
 mod departures;
 mod replies;
 
@@ -14,7 +15,7 @@ use taranis_runtime::{
     sbe::{Malformed, Message as _},
 };
 
-pub(crate) use binding::CallerBinding;
+pub(crate) use self::{binding::Binder, component::CallerBinding};
 
 use crate::consensus::{
     codecs::callers::{Bind, CallerEntry, CallerSnapshot, Receipt},
@@ -40,12 +41,6 @@ impl Callers {
     #[inline]
     pub(in crate::module) fn torn_entry(&self) -> TornEntry {
         self.table.torn_entry()
-    }
-
-    /// See [`Table::on_polled`].
-    #[inline]
-    pub(in crate::module) fn on_polled(&mut self, watcher: TornEntry) {
-        self.table.on_polled(watcher);
     }
 
     /// Queues a `Bind` that has come from the owner of its session.
@@ -80,7 +75,7 @@ impl Callers {
 
     /// Applies a log entry that Aeron does not define, if it concerns callers.
     #[cold]
-    pub(in crate::module) fn on_entry(&mut self, entry: &[u8]) -> Result<(), Malformed> {
+    pub(super) fn on_entry(&mut self, entry: &[u8]) -> Result<(), Malformed> {
         match CallerEntry::decode(entry)? {
             CallerEntry::CallerBound(bound) => self.table.apply(&Change::bound(&bound)),
             CallerEntry::CallerGone(gone) => self.table.apply(&Change::Gone(gone.caller)),
@@ -95,7 +90,7 @@ impl Callers {
     }
 
     /// Loads a snapshot record that Aeron does not define, if it concerns callers.
-    pub(in crate::module) fn load(&mut self, record: &[u8]) -> Result<(), Malformed> {
+    pub(super) fn load(&mut self, record: &[u8]) -> Result<(), Malformed> {
         if let CallerSnapshot::CallerRecord(caller) = CallerSnapshot::decode(record)? {
             self.table.load(&caller);
         }

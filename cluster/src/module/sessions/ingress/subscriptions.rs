@@ -25,9 +25,10 @@ const BACKOFF: RetryBackoff = RetryBackoff::new(100_000_000, 5_000_000_000);
 
 needs! {
     struct ClientIngressNeeds;
-    mut: leader_log, sessions, notices, faults;
+    mut: leader_log, notices, faults;
     ref: aeron, context, own, local_stream_id, services, log, now, control, counters, election,
         comparison, members, peers;
+    sessions: IngressAccess;
 }
 
 /// The component that receives the clients' messages.
@@ -131,7 +132,7 @@ impl Component for ClientIngress {
             return Ok(work);
         }
         let changes = usize::from(ingress.has_image_changes());
-        let (sessions, time) = (&mut *needs.sessions, needs.log.time(*needs.now));
+        let (sessions, time) = (&mut needs.sessions, needs.log.time(*needs.now));
         let mut role = needs.leader_log.session_role(needs.election.leads());
         if let SessionRole::Leader(log) = &mut role {
             let progress = Progress {
@@ -143,7 +144,7 @@ impl Component for ClientIngress {
             log.allowance = self.throttle.allowance(progress, log.messages, slowest);
             log.may_pack = needs.log.format().has_packs && needs.members.roster().is_some();
         }
-        sessions.names_keys = needs.peers.all_name_keys();
+        sessions.set_names_keys(needs.peers.all_name_keys());
         let polled = sessions.poll_ingress(ingress, role, time);
         // An authorised client requests a snapshot as an operator would.
         for request in sessions.take_snapshot_requests() {
