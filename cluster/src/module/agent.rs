@@ -10,16 +10,15 @@ use taranis_runtime::{
 };
 
 use super::{
+    departure::{Departure, DepartureRunner},
     embedding::Embedding,
     error::{ModuleError, category::WARNING_PREFIX},
     files::ModuleFiles,
-    leadership::departure::{Departure, DepartureRunner},
     member::RunningMember,
     startup::stages::{ModuleSetup, Starting},
     wake::SOON_NS,
 };
-use crate::storage::mark::ClusterMark;
-use crate::timings::Timings;
+use crate::{storage::mark::ClusterMark, timings::Timings};
 
 /// The halt reason of a node that has installed its leader's snapshot and must be restarted on the
 /// same directories. See [`needs_restart`](crate::node::needs_restart).

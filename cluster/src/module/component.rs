@@ -16,14 +16,15 @@ use super::{
     events::{Event, Outbox},
     faults::Faults,
     files::ModuleFiles,
+    install_note::InstallNote,
     log::{Log, leader::LeaderLog},
     member_list::MemberList,
     monitoring::{counters::ModuleCounters, notices::Notices},
     peers::{Peers, states::MemberStates},
     repair::RepairStart,
-    services::{Services, history::Comparisons, replays::Replays, requests::ServiceRequests},
+    service_requests::ServiceRequests,
+    services::{Services, comparison::Comparisons, replays::Replays},
     sessions::Sessions,
-    snapshot::install::InstallNote,
     timers::cluster_clock::ClusterClock,
 };
 use crate::{

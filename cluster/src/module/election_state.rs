@@ -2,7 +2,7 @@
 
 use taranis_runtime::{clock::Now, readiness::Schedule};
 
-use super::{commands::member_queries::NO_MEMBER, component::Due, log::Log};
+use super::{log::Log, member_list::NO_MEMBER};
 use crate::{
     archive_ops::recording::LogRecording,
     consensus::{
@@ -13,6 +13,7 @@ use crate::{
         recorded::Recorded,
     },
 };
+use taranis_runtime::readiness::Due;
 
 /// The election state machine, and what decides when it needs a tick.
 pub(crate) struct Election {

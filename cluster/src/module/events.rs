@@ -5,17 +5,19 @@ use std::{collections::VecDeque, ops::Range};
 use taranis_runtime::sbe::Message;
 
 use super::{
-    commands::outcome::CommandOutcome, membership::roster::RosterEvent, repair::Answer,
-    sessions::NodeRequest,
+    commands::outcome::CommandOutcome, repair::tail_answer::Answer, sessions::NodeRequest,
 };
 use crate::{
     consensus::{
         codecs::{ConsensusMessage, log::ClusterActionRequest, repair::LogBytes},
         evidence::Rank,
+        identity::Identity,
         lateness::MemberState,
+        members::Member,
         output::OutputSourceQuery,
         protocol::{Effect, ExecutorInput, To},
         read_index::ReadMessage,
+        roster::{Roster, Sender},
     },
     storage::recording_log::At,
 };
@@ -100,6 +102,17 @@ pub(crate) enum Event<'a> {
     Departing,
     /// The module is being closed, and the services are gone.
     Closing,
+}
+
+/// A message about the membership from another node.
+#[derive(Clone, Debug)]
+pub(crate) enum RosterEvent {
+    /// With the sender's cluster, and the end of the committed data in its log.
+    Hello(Member, Sender, Option<Identity>, Option<Rank>),
+    Roster {
+        roster: Roster,
+        is_settled: bool,
+    },
 }
 
 /// What components have produced for each other and for the election. The member delivers it before

@@ -9,8 +9,8 @@ use taranis_runtime::{
 };
 
 use super::{
-    error::ModuleError, membership::settings::MembershipSettings, sessions::Entropy,
-    snapshot::install::InstallNote,
+    error::ModuleError, install_note::InstallNote, membership::settings::MembershipSettings,
+    sessions::Entropy,
 };
 use crate::{
     archive_ops::store::Store,

@@ -9,6 +9,9 @@ use crate::consensus::{
     roster::{Entry, Roster},
 };
 
+/// Aeron's `NULL_VALUE`, in place of a member's id.
+pub(crate) const NO_MEMBER: i32 = -1;
+
 /// The members' endpoints and roles. Only the component that keeps the roster changes them.
 #[derive(Debug)]
 pub(crate) struct MemberList {

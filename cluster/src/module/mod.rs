@@ -16,22 +16,30 @@
 //! everything else that it runs. The state machine in `crate::consensus::protocol` makes every
 //! decision on which safety depends. This module manages the streams, recordings and files.
 //!
-//! | Files | Contents |
-//! |---|---|
-//! | `agent`, `startup/` | The agent, and its startup |
-//! | `member`, `election_state`, `perform`, `votes` | The duty cycle, the election, and the execution of its effects |
-//! | `tasks/` | Effects that take more than one duty cycle, one per file |
-//! | `component`, `components`, `events`, `control` | The interface of a component; their one list; how they inform each other |
-//! | `member_list`, `files`, `faults`, `channels` | Resources that components and tasks share |
-//! | `wake` | When the member needs a duty cycle, or a *slow tick*, which also does the housekeeping |
-//! | `log/` | The log's streams, reading it, a follower's lag, and retention |
-//! | `peers/` | The streams to other members and backups, and the cluster identity |
-//! | `sessions/`, `reads/` | Clients: their sessions, messages and queries |
-//! | `services/`, `timers/`, `service_messages/` | This node's services, and what they add to the log |
-//! | `snapshot/` | Taking, loading and installing snapshots |
-//! | `membership/`, `leadership/` | Changes of the members, and transfers of the leadership |
-//! | `commands/` | The commands and queries of operators |
-//! | `monitoring/` | Counters, problems and log messages |
+//! # Layers
+//!
+//! Each part uses only those before it in this table, which a test enforces. Shared state is thus
+//! below the components that act on it, and knows none of them.
+//!
+//! | Layer | Parts | Contents |
+//! |---|---|---|
+//! | Basics | `error`, `faults` | The errors, and the queue of those that are only reported |
+//! | | `context`, `channels`, `membership` | The settings, and the channels that follow from them |
+//! | | `wake` | When the member needs a duty cycle, or a *slow tick*, which also does the housekeeping |
+//! | | `commands`, `monitoring` | Counters, problems and log messages |
+//! | Shared state | `control`, `member_list` | The module's state and its activities; the members |
+//! | | `sessions` | The clients' sessions, messages and queries |
+//! | | `timers`, `service_messages`, `service_requests` | What services add to the log |
+//! | | `repair`, `events` | What the repairs know; how components inform each other |
+//! | | `peers` | The streams to other members, and the cluster identity |
+//! | | `log`, `election_state` | The log's streams, and the election that observes them |
+//! | | `services` | The streams to this node's services, and what they have reported |
+//! | | `snapshot_content`, `install_note`, `files` | What the module stores |
+//! | Components | `component` | The interface of a component, and the resources that it can borrow |
+//! | | `components` | Every concern that has a part in the duty cycle, and their one list |
+//! | Agent | `member` | The duty cycle, the execution of the election's effects, and statistics |
+//! | | `embedding`, `departure` | What the application sees of its member; how a member stops |
+//! | | `startup`, `agent` | The steps to a running member, and the agent |
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
 mod agent;
@@ -41,40 +49,40 @@ mod component;
 mod components;
 mod context;
 mod control;
+mod departure;
 mod election_state;
 mod embedding;
 mod error;
 mod events;
 mod faults;
 mod files;
-mod leadership;
+mod install_note;
 mod log;
 mod member;
 mod member_list;
 pub(crate) mod membership;
 pub mod monitoring;
 mod peers;
-mod perform;
-mod reads;
 mod repair;
 pub mod service_messages;
+mod service_requests;
 mod services;
 mod sessions;
-mod snapshot;
+mod snapshot_content;
 mod startup;
-mod tasks;
 #[cfg(test)]
 mod tests;
 pub mod timers;
-mod votes;
 mod wake;
 
 pub use crate::storage::file_writer::WriteFailed;
 pub(crate) use agent::ConsensusModule;
 pub(crate) use agent::NEEDS_RESTART;
-pub(crate) use commands::activation::{ACTIVATION_REFUSAL, toggle_of as activation_toggle};
-pub(crate) use commands::node_control::NodeToggle;
 pub(crate) use commands::outcome::{COMMAND_OUTCOME, CommandOutcome, VALIDATION_OUTCOME};
+pub(crate) use commands::toggles::NodeToggle;
+pub(crate) use components::commands::activation::{
+    ACTIVATION_REFUSAL, toggle_of as activation_toggle,
+};
 pub use context::ModuleContext;
 pub use context::SERVICES_MAX;
 pub(crate) use embedding::Embedding;
@@ -83,7 +91,8 @@ pub(crate) use startup::single_read::{NEEDS_CHECK, SingleRead};
 pub(crate) use startup::stages::ModuleSetup;
 pub(crate) use startup::{decision::Wanted, opening::Opening};
 
+pub(crate) use components::leadership::transfer::toggle_of as transfer_toggle;
+pub(crate) use departure::Departure;
 pub use files::ModuleFiles;
-pub(crate) use leadership::{departure::Departure, transfer::toggle_of as transfer_toggle};
+pub(crate) use log::scan::first_of_term;
 pub(crate) use membership::member_role::MemberRole;
-pub(crate) use tasks::first_of_term;

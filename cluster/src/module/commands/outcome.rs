@@ -43,13 +43,3 @@ impl CommandOutcome {
         }
     }
 }
-
-/// The admin command whose outcome the leader has yet to publish, with the log position after its
-/// action.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PendingCommand {
-    /// A command that is done when this position is committed.
-    Action(i64),
-    /// A command that is done when the leader has taken the snapshot at this position.
-    Snapshot(i64),
-}

@@ -8,7 +8,7 @@ use std::fmt::Display;
 
 pub(crate) use taranis_runtime::mem::error_log::WARNING_PREFIX;
 
-use crate::module::{ModuleError, sessions::SessionFault};
+use super::ModuleError;
 
 impl ModuleError {
     /// Returns whether the error must stop the node, because a retry would fail in the same way.
@@ -42,14 +42,8 @@ impl ModuleError {
     }
 }
 
-impl SessionFault {
-    /// Returns the text of this fault for the error log.
-    pub(in crate::module) fn log_entry(&self) -> String {
-        entry(self, !matches!(self, Self::Log(_) | Self::Principal { .. }))
-    }
-}
-
-fn entry(fault: &dyn Display, is_warning: bool) -> String {
+/// Returns the text of a fault for the error log.
+pub(in crate::module) fn entry(fault: &dyn Display, is_warning: bool) -> String {
     let category = if is_warning { WARNING_PREFIX } else { "" };
     format!("{category}{fault}")
 }
@@ -57,6 +51,7 @@ fn entry(fault: &dyn Display, is_warning: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::module::sessions::SessionFault;
 
     #[test]
     fn only_faults_that_need_no_operator_are_warnings() {

@@ -34,7 +34,7 @@ pub(super) fn ids(services: &[i32]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::module::ModuleError;
+    use crate::module::error::ModuleError;
 
     #[test]
     fn a_file_is_named_once() {

@@ -1,13 +1,10 @@
 //! The replicated log as a member reads it, live or from a replay (09 §13). `leader` has the
-//! leader's publication.
+//! leader's publication, and `local_replay` and `scan` read the local recording.
 
 pub(super) mod destinations;
-pub(super) mod lag;
 pub(super) mod leader;
-pub(super) mod positions;
-mod purge_hold;
-pub(super) mod reader;
-pub(super) mod retention;
+pub(super) mod local_replay;
+pub(super) mod scan;
 mod version;
 
 use std::mem;
@@ -23,7 +20,7 @@ use super::{
     context::ModuleContext,
     error::ModuleError,
     faults::Faults,
-    services::requests::ServiceRequests,
+    service_requests::ServiceRequests,
     sessions::{Time, access::LogAccess},
 };
 use crate::{

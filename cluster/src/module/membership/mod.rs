@@ -1,7 +1,4 @@
-//! Membership changes: the roster, and operators' requests (09 §19.4 K).
+//! The settings of the membership, and the roles of members (09 §19.4 K).
 
-pub(super) mod change_requests;
 pub(super) mod member_role;
-pub(super) mod missing_voters;
-pub(super) mod roster;
 pub(crate) mod settings;

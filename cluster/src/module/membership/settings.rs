@@ -11,7 +11,7 @@ use crate::{
         roster::{MEMBERS_MAX, text::hex},
         rules::Rules,
     },
-    module::ModuleContext,
+    module::context::ModuleContext,
 };
 
 /// Where a cluster's list of members comes from.

@@ -4,12 +4,21 @@ use super::{
     counters::ModuleCounters,
     problem::{Area, Problem},
 };
-use crate::{NOTICE, consensus::ROUTINE_WAIT_NS};
+use crate::{
+    NOTICE,
+    consensus::{ROUTINE_WAIT_NS, protocol::Settings},
+};
 
 /// How long something must make no progress before it is a problem.
 pub(crate) const STALL_NS: i64 = 3_000_000_000;
 /// The interval at which a lasting problem is logged again.
 const AGAIN_NS: i64 = 30_000_000_000;
+const LATE_MAX_NS: i64 = 1_000_000_000;
+
+/// Returns the age of waiting work from which a member is late.
+pub(crate) fn late_ns(settings: &Settings) -> i64 {
+    LATE_MAX_NS.min(settings.leader_heartbeat_timeout_ns / 4)
+}
 
 /// The published problem of one area.
 #[derive(Debug)]

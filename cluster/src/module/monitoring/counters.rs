@@ -19,9 +19,8 @@ use crate::{
     },
     module::{
         commands::{
-            node_control::NodeToggle,
             outcome::{COMMAND_OUTCOME, CommandOutcome, VALIDATION_OUTCOME},
-            toggles::Toggle,
+            toggles::{NodeToggle, Toggle},
         },
         context::ModuleContext,
         error::ModuleError,

@@ -5,15 +5,7 @@
 //! hostnames, the two must also come from different hosts, because a stale name can send a node's
 //! publication for another member here too.
 
-use super::connections::ConnectionsNeeds;
-use crate::consensus::identity::Trailer;
-use crate::{
-    consensus::members::address_in,
-    module::monitoring::{
-        alarm::{Alarm, STALL_NS},
-        problem::{Area, Cause, Problem},
-    },
-};
+use crate::{consensus::identity::Trailer, module::monitoring::alarm::STALL_NS};
 
 /// The most publications that are remembered. The member ids come from the network.
 const SENDERS_MAX: usize = 64;
@@ -23,9 +15,9 @@ const SENDERS_MAX: usize = 64;
 pub(crate) struct Senders(Vec<Sender>);
 
 #[derive(Clone, Copy, Debug)]
-struct Sender {
-    member_id: i32,
-    session_id: i32,
+pub(crate) struct Sender {
+    pub(crate) member_id: i32,
+    pub(crate) session_id: i32,
     first_ns: i64,
     last_ns: i64,
     names_keys: bool,
@@ -66,7 +58,7 @@ impl Senders {
 
     /// Forgets the silent publications, and returns the pairs of one member that have both been
     /// active for `STALL_NS`.
-    fn duplicates(&mut self, now_ns: i64) -> Vec<[Sender; 2]> {
+    pub(super) fn duplicates(&mut self, now_ns: i64) -> Vec<[Sender; 2]> {
         self.0.retain(|it| now_ns - it.last_ns < STALL_NS);
         let pairs = self.0.iter().enumerate().flat_map(|(at, later)| {
             let overlaps = |it: &&Sender| {
@@ -76,42 +68,5 @@ impl Senders {
             (self.0.iter().take(at).filter(overlaps)).map(|earlier| [*earlier, *later])
         });
         pairs.collect()
-    }
-}
-
-/// Reports two nodes with the same member id.
-#[derive(Debug)]
-pub(crate) struct DuplicateWatch(Alarm);
-
-impl DuplicateWatch {
-    pub(super) fn new(own_id: i32) -> Self {
-        Self(Alarm::new(Area::Members, own_id))
-    }
-
-    /// Shows `other`, a problem of the same area, unless there are two such nodes.
-    pub(super) fn poll(&mut self, other: Option<Problem>, needs: &mut ConnectionsNeeds<'_>) {
-        let pairs = needs.peers.senders.duplicates(needs.now.mono_ns);
-        let found = pairs.into_iter().find_map(|both| {
-            let [one, other] = both.map(|it| needs.peers.source_of(it.session_id));
-            let (one, other) = (one?, other?);
-            let has_names = needs
-                .members
-                .all()
-                .iter()
-                .any(|it| address_in(&it.consensus).is_none());
-            let is_one_node = has_names && address_in(&one) == address_in(&other);
-            (!is_one_node).then_some((both[0].member_id, one, other))
-        });
-        let problem = found
-            .as_ref()
-            .map(|(id, ..)| Cause::DuplicateMember.with(*id));
-        if self
-            .0
-            .show(problem.or(other), needs.counters, needs.now.mono_ns)
-            && let Some((id, one, other)) = found
-        {
-            let member = needs.own.id;
-            tracing::warn!(member, "member {id} sends from both {one} and {other}");
-        }
     }
 }

@@ -20,7 +20,7 @@ use crate::{
 
 /// The interval, while nothing changes, between introductions: the messages in which a member
 /// states its cluster identity and member list.
-pub(super) const INTERVAL_NS: i64 = 1_000_000_000;
+pub(crate) const INTERVAL_NS: i64 = 1_000_000_000;
 /// How long the cluster identity that a member has claimed is remembered after that member falls
 /// silent.
 const CLAIM_TIMEOUT_NS: i64 = 5 * INTERVAL_NS;
@@ -117,7 +117,7 @@ impl IdentityFilter {
     }
 
     /// Ends a restore, once the former sessions are closed.
-    pub(super) fn forget_origin(&mut self, files: &mut StoredIdentity) {
+    pub(crate) fn forget_origin(&mut self, files: &mut StoredIdentity) {
         if files.is_idle() && files.claim().confirmed().is_some() {
             files.forget_origin();
             files.store(files.claim(), self.own_id);
@@ -175,7 +175,7 @@ impl IdentityFilter {
 
     /// Advances a renewal, and ends this member's acceptance of a loss once it `is_settled`. `last_term` is the
     /// last one of its log.
-    pub(super) fn renew(
+    pub(crate) fn renew(
         &mut self,
         files: &mut StoredIdentity,
         is_settled: bool,
@@ -199,7 +199,7 @@ impl IdentityFilter {
     }
 
     /// Returns the announcement of this member's new identity, if one is due.
-    pub(super) fn announce(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn announce(&mut self) -> Option<Vec<u8>> {
         let is_due = !self.is_renewing() && std::mem::take(&mut self.renewal.must_announce);
         let succession = self.renewal.succession.filter(|_| is_due)?;
         let message = NewIdentity {
@@ -374,17 +374,17 @@ impl IdentityFilter {
     }
 
     /// Returns whether a renewal has a step to take.
-    pub(super) const fn has_renewal_work(&self) -> bool {
+    pub(crate) const fn has_renewal_work(&self) -> bool {
         self.is_renewing() || self.renewal.must_announce
     }
 
     /// Returns whether this member has neither proposed nor confirmed an identity.
-    pub(super) fn is_blank(&self) -> bool {
+    pub(crate) fn is_blank(&self) -> bool {
         self.claim == Claim::None
     }
 
     /// Returns whether every member is known to have stored a proposal or an identity.
-    pub(super) fn protects_all(&self) -> bool {
+    pub(crate) fn protects_all(&self) -> bool {
         self.agreement.protects_all(self.claim)
     }
 
@@ -412,7 +412,7 @@ impl IdentityFilter {
     }
 
     /// Confirms the identity of this member's roster, if it has one. It needs no agreement.
-    pub(super) fn follow_roster(
+    pub(crate) fn follow_roster(
         &mut self,
         files: &mut StoredIdentity,
         identity: Option<Identity>,
@@ -450,7 +450,7 @@ impl IdentityFilter {
     }
 
     /// Returns this member's introduction, which the caller sends to all others.
-    pub(super) fn introduce(&mut self) -> Vec<u8> {
+    pub(crate) fn introduce(&mut self) -> Vec<u8> {
         self.is_awaited = false;
         let introduction = Introduction {
             proposal: self.claim.proposed().map_or(0, Identity::get).cast_signed(),

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::{FRAGMENT_LIMIT, MESSAGE_MAX};
 use crate::{
     consensus::{codecs::ConsensusMessage, read_index::ReadMessage},
-    module::{events::Event, repair::Answer, sessions::NodeRequest},
+    module::{events::Event, repair::tail_answer::Answer, sessions::NodeRequest},
 };
 
 /// The messages of one poll of the consensus stream, in the order of their arrival.

@@ -10,7 +10,7 @@ use crate::{
         protocol::{self, Packet},
         roster::{self, RosterVersion},
     },
-    module::membership::roster::RosterEvent,
+    module::events::RosterEvent,
 };
 
 /// An election message received from another member.

@@ -1,11 +1,8 @@
 //! Sends and receives messages between members on the consensus streams (08 §1.8, 09 §5.4, §5.5).
 
-pub(super) mod backups;
-pub(super) mod connections;
 mod duplicates;
-mod identity_filter;
+pub(super) mod identity_filter;
 pub(super) mod inbox;
-pub(super) mod introductions;
 pub(super) mod link;
 pub(super) mod messages;
 pub(super) mod origins;
@@ -144,6 +141,16 @@ impl Peers {
     /// Returns what this member knows about its cluster's identity.
     pub(super) const fn identity(&self) -> &IdentityFilter {
         &self.identity
+    }
+
+    /// Lends it to the component that runs the protocol of introductions.
+    pub(super) const fn identity_mut(&mut self) -> &mut IdentityFilter {
+        &mut self.identity
+    }
+
+    /// See [`Senders::duplicates`].
+    pub(super) fn duplicate_senders(&mut self, now_ns: i64) -> Vec<[duplicates::Sender; 2]> {
+        self.senders.duplicates(now_ns)
     }
 
     /// Sets the incarnation and the roster's stamp that each message carries from now on.
@@ -349,7 +356,7 @@ impl Peers {
     }
 
     /// Returns the address from which the publication with this session id sends.
-    fn source_of(&mut self, session_id: i32) -> Option<String> {
+    pub(crate) fn source_of(&mut self, session_id: i32) -> Option<String> {
         let image = self.subscription.image_by_session_id(session_id)?;
         Some(image.info().source_identity().to_owned())
     }

@@ -6,9 +6,7 @@ use taranis_transport::uri::ChannelUri;
 use crate::{
     archive_ops::{link::ArchiveLink, login::ArchiveLogin, replication::Origin},
     consensus::members::Member,
-    module::{
-        channels, commands::member_queries::NO_MEMBER, context::ModuleContext, error::ModuleError,
-    },
+    module::{channels, context::ModuleContext, error::ModuleError, member_list::NO_MEMBER},
 };
 
 /// The number of leader heartbeat timeouts after which a copy without progress fails.

@@ -1,19 +1,12 @@
-//! Tells the other members this one's phase and wall clock, and compares the clocks (09 §19.4 L 8, L 9).
+//! The phases and wall clocks of the other members, and the comparison of the clocks (09 §19.4 L 8, L 9).
 
 use crate::{
-    consensus::{
-        codecs::ConsensusMessage,
-        lateness::{MemberState, Obstacle},
-        protocol::Code,
-    },
+    consensus::lateness::{MemberState, Obstacle},
     module::{
-        component::{Component, Create, Due, needs},
-        error::ModuleError,
-        events::Event,
+        member_list::MemberList,
         monitoring::{
-            alarm::{Alarm, STALL_NS},
             phase::Phase,
-            problem::{Area, Cause, Problem},
+            problem::{Cause, Problem},
         },
         timers::cluster_clock::{ClusterClock, TOLERANCE_NS},
     },
@@ -21,7 +14,7 @@ use crate::{
 
 const SECOND_NS: i64 = 1_000_000_000;
 /// The interval between the messages of a member that serves. Any other sends with each heartbeat.
-const INTERVAL_NS: i64 = 2 * SECOND_NS;
+pub(crate) const INTERVAL_NS: i64 = 2 * SECOND_NS;
 /// How long a member's clock counts after its last message. It thus outlasts the repair of a failed machine.
 const CLOCK_VALID_NS: i64 = 3_600 * SECOND_NS;
 
@@ -97,6 +90,45 @@ impl MemberStates {
             .map(|it| it.id)
     }
 
+    /// Notes what another member has said.
+    pub(crate) fn on_state(
+        &mut self,
+        state: &MemberState,
+        members: &MemberList,
+        clock: &ClusterClock,
+        now_ns: i64,
+    ) {
+        self.heard.retain(|it| it.id != state.member_id);
+        self.heard.push(Heard {
+            id: state.member_id,
+            at_ns: now_ns,
+            phase: Phase::from_code(state.phase),
+            offset_ns: (state.epoch_ns.max(0)).saturating_sub(clock.system().mono_ns),
+            is_voter: members.is_voter(state.member_id),
+            is_unchecked: state.is_unchecked,
+        });
+    }
+
+    /// Forgets former members, and outdated phases and clocks. `timeout_ns` is the leader heartbeat timeout.
+    pub(crate) fn expire(&mut self, members: &MemberList, now_ns: i64, timeout_ns: i64) {
+        let heard = &mut self.heard;
+        heard.retain(|it| now_ns - it.at_ns < CLOCK_VALID_NS && members.get(it.id).is_some());
+        let valid_ns = timeout_ns.saturating_add(INTERVAL_NS);
+        for outdated in heard.iter_mut().filter(|it| now_ns - it.at_ns >= valid_ns) {
+            outdated.phase = None;
+        }
+    }
+
+    /// Compares the clocks, and keeps the cluster time from following this one beyond the majority's. Returns this
+    /// clock's offset.
+    pub(crate) fn compare_clocks(&mut self, clock: &mut ClusterClock) -> i64 {
+        let system = clock.system();
+        let own_ns = system.epoch_ns - system.mono_ns;
+        self.compare(own_ns);
+        clock.set_ceiling(self.upper_median_ns().filter(|_| self.heard.len() >= 2));
+        own_ns
+    }
+
     fn compare(&mut self, own_ns: i64) {
         self.offsets_ns.clear();
         let others = self.heard.iter().map(|it| it.offset_ns);
@@ -117,137 +149,12 @@ impl MemberStates {
         self.offsets_ns.get(self.offsets_ns.len() / 2).copied()
     }
 
-    fn problem_of(&self, offset_ns: i64) -> Option<Problem> {
+    pub(crate) fn problem_of(&self, offset_ns: i64) -> Option<Problem> {
         let behind_ns = self.upper_median_ns()?.saturating_sub(offset_ns);
         let behind = (behind_ns > TOLERANCE_NS).then_some((Cause::ClockBehind, behind_ns));
         let ahead = self.lead_ns(offset_ns).map(|it| (Cause::ClockAhead, it));
         let (cause, by_ns) = ahead.or(behind)?;
         Some(cause.with(by_ns.saturating_add(SECOND_NS / 2) / SECOND_NS))
-    }
-}
-
-needs! {
-    struct StateExchangeNeeds;
-    mut: member_states, cluster_clock, outbox;
-    ref: own, members, now, counters, election, comparison;
-}
-
-/// The component that sends this member's state, keeps the others', and reports a wrong clock.
-#[derive(Debug)]
-pub(crate) struct StateExchange {
-    /// The phase, the election state and whether this member was unchecked at the last message, and its time.
-    sent: Option<((Phase, Code, bool), i64)>,
-    /// The time since which this member's clock has differed from the others'.
-    differs_ns: Option<i64>,
-    alarm: Alarm,
-}
-
-impl Create for StateExchange {
-    fn new(needs: &mut StateExchangeNeeds<'_>) -> Self {
-        Self {
-            sent: None,
-            differs_ns: None,
-            alarm: Alarm::new(Area::Timers, needs.own.id),
-        }
-    }
-}
-
-impl Component for StateExchange {
-    type Needs<'a> = StateExchangeNeeds<'a>;
-
-    #[inline]
-    fn due(&self, _: &StateExchangeNeeds<'_>) -> Due {
-        Due::Periodic
-    }
-
-    fn poll(&mut self, needs: &mut StateExchangeNeeds<'_>) -> Result<usize, ModuleError> {
-        let (settings, now_ns) = (needs.election.settings(), needs.now.mono_ns);
-        self.send(needs);
-        let heard = &mut needs.member_states.heard;
-        heard.retain(|it| now_ns - it.at_ns < CLOCK_VALID_NS && needs.members.get(it.id).is_some());
-        let valid_ns = settings
-            .leader_heartbeat_timeout_ns
-            .saturating_add(INTERVAL_NS);
-        for outdated in heard.iter_mut().filter(|it| now_ns - it.at_ns >= valid_ns) {
-            outdated.phase = None;
-        }
-        let own_ns = compare_clocks_of(needs.member_states, needs.cluster_clock);
-        let differs = needs.member_states.problem_of(own_ns);
-        // Messages that have waited for this member make the others seem behind, until the next ones arrive.
-        self.differs_ns = differs.map(|_| self.differs_ns.unwrap_or(now_ns));
-        let differs = differs.filter(|_| self.differs_ns <= Some(now_ns - STALL_NS));
-        let problem = needs.cluster_clock.problem(differs);
-        self.alarm.show(problem, needs.counters, now_ns);
-        Ok(0)
-    }
-
-    /// Neither phases nor clocks depend on a term.
-    fn on_election(&mut self, _: i64, _: &mut StateExchangeNeeds<'_>) {}
-
-    fn on_event(
-        &mut self,
-        event: &Event<'_>,
-        needs: &mut StateExchangeNeeds<'_>,
-    ) -> Result<(), ModuleError> {
-        if let Event::Message(ConsensusMessage::MemberState(state)) = event
-            && needs.members.others().any(|it| it.id == state.member_id)
-        {
-            // A member that has just started needs the others' clocks before it can win an election.
-            if state.phase != Phase::Serving as i32 {
-                self.sent.take_if(|((own, ..), _)| *own == Phase::Serving);
-            }
-            let heard = &mut needs.member_states.heard;
-            heard.retain(|it| it.id != state.member_id);
-            heard.push(Heard {
-                id: state.member_id,
-                at_ns: needs.now.mono_ns,
-                phase: Phase::from_code(state.phase),
-                offset_ns: (state.epoch_ns.max(0))
-                    .saturating_sub(needs.cluster_clock.system().mono_ns),
-                is_voter: needs.members.is_voter(state.member_id),
-                is_unchecked: state.is_unchecked,
-            });
-            compare_clocks_of(needs.member_states, needs.cluster_clock);
-        }
-        Ok(())
-    }
-}
-
-/// Compares the clocks, and keeps the cluster time from following this one beyond the majority's. Returns this
-/// clock's offset.
-fn compare_clocks_of(states: &mut MemberStates, clock: &mut ClusterClock) -> i64 {
-    let system = clock.system();
-    let own_ns = system.epoch_ns - system.mono_ns;
-    states.compare(own_ns);
-    clock.set_ceiling(states.upper_median_ns().filter(|_| states.heard.len() >= 2));
-    own_ns
-}
-
-impl StateExchange {
-    /// Sends the state if it is due. A message is dropped while its stream is not connected, so each step of
-    /// an election repeats it. A leader thus knows the phase of a member by the time that member follows.
-    fn send(&mut self, needs: &mut StateExchangeNeeds<'_>) {
-        let (phase, now_ns) = (needs.counters.phase(), needs.now.mono_ns);
-        let is_unchecked = needs.comparison.is_unchecked();
-        let shown = (phase, needs.election.state().code(), is_unchecked);
-        let interval_ns = match phase {
-            Phase::Serving => INTERVAL_NS,
-            _ => INTERVAL_NS.min(needs.election.settings().leader_heartbeat_interval_ns),
-        };
-        if self
-            .sent
-            .is_some_and(|(sent, at_ns)| sent == shown && now_ns - at_ns < interval_ns)
-        {
-            return;
-        }
-        self.sent = Some((shown, now_ns));
-        let state = MemberState {
-            epoch_ns: needs.cluster_clock.system().epoch_ns,
-            member_id: needs.own.id,
-            phase: phase as i32,
-            is_unchecked,
-        };
-        needs.outbox.publish(Event::SendState(state));
     }
 }
 

@@ -2,16 +2,16 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use taranis_archive::conductor::inspector::{RepairLink, Request};
+use taranis_archive::conductor::inspector::{Damage, RepairLink, Request};
 
-use super::output;
+use crate::consensus::{codecs::repair::OutputQuery, output::Cursor};
 
 /// The most reads whose results are awaited. The queues to and from the archive hold no more.
 const READS_MAX: usize = 64;
 
 /// What a read is for.
 #[derive(Debug)]
-pub(super) enum Purpose {
+pub(crate) enum Purpose {
     /// A member's query for the log, which came after this number of elections.
     Log {
         member_id: i32,
@@ -25,7 +25,21 @@ pub(super) enum Purpose {
     Tail {
         member_id: i32,
     },
-    Output(output::Purpose),
+    Output(OutputPurpose),
+}
+
+/// Why the archive reads a range of an output stream.
+#[derive(Debug)]
+pub(crate) enum OutputPurpose {
+    /// It looks for the cursor with which `wanted` is asked for. `range` is the part that is being read.
+    Search {
+        wanted: Damage,
+        damage_end: i64,
+        range: Range<i64>,
+    },
+    /// It reads the header that must have a query's cursor.
+    Compare(OutputQuery, Cursor),
+    Supply(OutputQuery),
 }
 
 /// The reads that the archive has not answered. A lost one does no harm, because queries are repeated.

@@ -1,5 +1,5 @@
 use super::{PENDING_MAX, ServiceMessages, service_of};
-use crate::{consensus::codecs::SessionMessage, module::ModuleError};
+use crate::{consensus::codecs::SessionMessage, module::error::ModuleError};
 
 const FIRST: i64 = i64::MIN + 1;
 

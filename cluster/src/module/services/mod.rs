@@ -1,19 +1,13 @@
 //! Communication with this node's services over the control streams (08 §1.5–§1.7, 09 §10.1).
 
 pub(super) mod acks;
-pub(super) mod appends;
 pub(super) mod awaited;
-pub(super) mod closings;
-pub(super) mod digests;
-pub(super) mod fitness;
-pub(super) mod history;
+pub(super) mod comparison;
 mod readers;
 pub(super) mod replays;
 mod reports;
-pub(super) mod requests;
-mod types;
+pub(super) mod snapshot_requests;
 mod unjoined;
-pub(super) mod watch;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,27 +17,28 @@ use taranis_transport::{
     log::Action,
 };
 
+use self::snapshot_requests::SnapshotRequests;
 use super::{
     context::{ModuleContext, SERVICES_MAX},
     error::ModuleError,
     faults::Faults,
     log::Log,
-    snapshot::requests::SnapshotRequests,
+    service_requests::ServiceRequests,
 };
 use crate::{
-    consensus::codecs::{
-        CLUSTER, SessionMessage,
-        digest::ServiceDigest,
-        repair::KeepSnapshot,
-        roster::ChangeRequest,
-        service::{
-            CancelTimer, CloseSession, ClusterMembersQuery, JoinLog, ScheduleTimer, ServiceAck,
-            ServiceTerminationPosition,
-        },
-        snapshot::SnapshotMarker,
-    },
     consensus::{
         checkpoint::Checkpoint,
+        codecs::{
+            CLUSTER, SessionMessage,
+            digest::ServiceDigest,
+            repair::KeepSnapshot,
+            roster::ChangeRequest,
+            service::{
+                CancelTimer, CloseSession, ClusterMembersQuery, JoinLog, ScheduleTimer, ServiceAck,
+                ServiceTerminationPosition,
+            },
+            snapshot::SnapshotMarker,
+        },
         output::{OutputEnd, OutputSourceQuery},
         types::TypesPart,
         versions::ServiceVersions,
@@ -55,7 +50,7 @@ use awaited::{ServiceStep, ServiceWait, stall_timeout_ns};
 use readers::Readers;
 use replays::{positions, read_by};
 use reports::ServiceReports;
-use requests::ServiceRequests;
+
 use unjoined::Unjoined;
 
 /// The maximum number of fragments read in one poll.
@@ -203,7 +198,7 @@ impl Services {
         &self.reports
     }
 
-    const fn reports_mut(&mut self) -> &mut ServiceReports {
+    pub(crate) const fn reports_mut(&mut self) -> &mut ServiceReports {
         &mut self.reports
     }
 
@@ -431,7 +426,7 @@ impl Services {
     }
 
     /// Looks for the counters with which the services read the log.
-    fn find_readers(&mut self, now_ns: i64) {
+    pub(crate) fn find_readers(&mut self, now_ns: i64) {
         let (clients, unjoined) = (self.acks.clients(), self.acks.unjoined().count());
         (self.readers).find(self.aeron.counters(), clients, unjoined, now_ns);
     }

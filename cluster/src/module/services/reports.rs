@@ -88,24 +88,24 @@ impl ServiceReports {
         hashes.reduce(i64::wrapping_add)
     }
 
-    pub(super) fn has_digests(&self) -> bool {
+    pub(crate) fn has_digests(&self) -> bool {
         !self.digests.is_empty()
     }
 
-    pub(super) fn next_digest(&mut self) -> Option<ServiceDigest> {
+    pub(crate) fn next_digest(&mut self) -> Option<ServiceDigest> {
         self.digests.pop_front()
     }
 
-    pub(super) fn has_checkpoints(&self) -> bool {
+    pub(crate) fn has_checkpoints(&self) -> bool {
         !self.checkpoints.is_empty()
     }
 
-    pub(super) fn next_checkpoint(&mut self) -> Option<Checkpoint> {
+    pub(crate) fn next_checkpoint(&mut self) -> Option<Checkpoint> {
         self.checkpoints.pop_front()
     }
 
     /// Returns the ids of the services that take checkpoints.
-    pub(super) fn checkpointing(&self) -> impl Iterator<Item = i32> {
+    pub(crate) fn checkpointing(&self) -> impl Iterator<Item = i32> {
         let services = (0..).zip(&self.versions);
         services.filter_map(|(id, versions)| versions.map(|_| id))
     }

@@ -63,28 +63,28 @@ impl Sessions {
     }
 
     /// Returns whether the last `check` left work that did not fit into its slices.
-    pub(super) const fn is_check_behind(&self) -> bool {
+    pub(crate) const fn is_check_behind(&self) -> bool {
         self.connecting.is_behind() || self.upkeep.is_behind()
     }
 
     /// Returns whether an open or close event waits for room in the log.
     #[inline]
-    pub(super) fn awaits_log(&self) -> bool {
+    pub(crate) fn awaits_log(&self) -> bool {
         self.connecting.awaits_log() || self.upkeep.has_closing()
     }
 
     /// Returns whether `check` has work other than timeouts.
-    pub(super) fn awaits_check(&self) -> bool {
+    pub(crate) fn awaits_check(&self) -> bool {
         self.pending() > 0 || self.upkeep.has_pending()
     }
 
     /// Returns whether a redirect, a rejection or a final `HandingOver` message is unsent.
-    pub(super) const fn has_unsent_answers(&self) -> bool {
+    pub(crate) const fn has_unsent_answers(&self) -> bool {
         !self.answers.is_empty() || self.handover.has_notices()
     }
 
     /// Returns the cluster identity that clients are told.
-    pub(super) const fn identity(&self) -> Option<Identity> {
+    pub(crate) const fn identity(&self) -> Option<Identity> {
         self.messenger.identity
     }
 

@@ -8,7 +8,7 @@ use taranis_transport::{
 };
 
 use super::log_publisher::NotAppended;
-use crate::consensus::codecs::EventCode;
+use crate::{consensus::codecs::EventCode, module::error::category};
 
 /// A session error to be logged and counted. Each variant describes its effect on the session.
 #[derive(Debug, thiserror::Error)]
@@ -103,5 +103,10 @@ impl SessionFault {
     /// Returns whether this member must stop leading because of the error.
     pub(crate) fn ends_leadership(&self) -> bool {
         matches!(self, Self::Log(_))
+    }
+
+    /// Returns the text of this fault for the error log.
+    pub(in crate::module) fn log_entry(&self) -> String {
+        category::entry(self, !matches!(self, Self::Log(_) | Self::Principal { .. }))
     }
 }

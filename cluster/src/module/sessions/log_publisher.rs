@@ -107,6 +107,18 @@ impl LogPublisher {
         }
     }
 
+    /// Returns the number of clients' messages in this term.
+    #[inline]
+    pub(crate) const fn messages(&self) -> i64 {
+        self.messages
+    }
+
+    /// Sets which of the clients' messages are taken from now on, and whether they may be packed.
+    #[inline]
+    pub(crate) const fn admit(&mut self, allowance: Allowance, may_pack: bool) {
+        (self.allowance, self.may_pack) = (allowance, may_pack);
+    }
+
     #[inline]
     pub(super) const fn set_last(&mut self, session_id: i64, arrived_ns: i64) {
         self.last = LastMessage {

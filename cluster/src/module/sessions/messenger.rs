@@ -22,7 +22,7 @@ use crate::{
         members::Members,
         types::{VERSION_PARAMETER, declared_version, wants_stamps},
     },
-    module::ModuleContext,
+    module::context::ModuleContext,
 };
 
 /// The maximum number of errors queued for reporting. Further errors are dropped.

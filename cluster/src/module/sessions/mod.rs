@@ -49,10 +49,9 @@ mod transfer;
 
 #[cfg(test)]
 mod tests;
-pub(super) mod upkeep;
 
 pub(crate) use backups::node_request::{NodeRequest, RequestKind};
-pub(crate) use callers::{Binder, CallerBinding};
+pub(crate) use callers::Binder;
 pub(crate) use fault::SessionFault;
 pub(crate) use ingress::Ingress;
 pub(crate) use log_publisher::{LastMessage, LogPublisher, NotAppended, TermBeginning};

@@ -31,7 +31,7 @@ use crate::{
         members::Members,
         quorum::Committed,
     },
-    module::{ModuleContext, monitoring::problem::Problem},
+    module::{context::ModuleContext, monitoring::problem::Problem},
 };
 
 /// The current time, read once per duty cycle.

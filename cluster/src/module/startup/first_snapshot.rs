@@ -7,7 +7,10 @@ use taranis_transport::{
     counters::type_id,
 };
 
-use super::single_read::SingleRead;
+use super::{
+    restoring::{LoadedSnapshot, SnapshotLoader},
+    single_read::SingleRead,
+};
 use crate::{
     archive_ops::{link::RecordingInfo, login::ArchiveLogin},
     consensus::{
@@ -15,13 +18,7 @@ use crate::{
         rules::Rules,
         versions::{FIRST_VERSION, Supported, Validator},
     },
-    module::{
-        context::ModuleContext,
-        error::ModuleError,
-        faults::Faults,
-        files::ModuleFiles,
-        snapshot::{LoadedSnapshot, SnapshotLoader},
-    },
+    module::{context::ModuleContext, error::ModuleError, faults::Faults, files::ModuleFiles},
     storage::recording_log::{At, SnapshotSet},
 };
 

@@ -23,6 +23,7 @@ use taranis_transport::{
 use super::{
     first_snapshot,
     lost_log::{self, LogReset, Search},
+    restoring::{LoadedSnapshot, SnapshotLoader},
     single_read::SingleRead,
     slot::Slot,
 };
@@ -60,11 +61,10 @@ use crate::{
         },
         peers::{self, Peers, states::MemberStates},
         repair::RepairStart,
-        services::{
-            self, Services, history::Comparisons, replays::Replays, requests::ServiceRequests,
-        },
+        service_requests::ServiceRequests,
+        services::{self, Services, comparison::Comparisons, replays::Replays},
         sessions::{Sessions, access::StartupAccess},
-        snapshot::{self, LoadedSnapshot, SnapshotLoader},
+        snapshot_content,
         timers::cluster_clock::ClusterClock,
     },
     storage::recording_log::{At, layout},
@@ -542,7 +542,7 @@ impl Starting {
         loading.guard(mem::take(&mut self.access_control));
         let log = self.log_at(recovering.restored.as_ref());
         if let Some(LoadedSnapshot { set, pieces }) = recovering.restored {
-            snapshot::load(&pieces, set.at, &mut loading, &mut recovering.requests)?;
+            snapshot_content::load(&pieces, set.at, &mut loading, &mut recovering.requests)?;
             recovering.counters.set_term(set.at.leadership_term_id);
             let member = self.context.member_id;
             tracing::info!(

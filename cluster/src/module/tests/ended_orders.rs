@@ -8,7 +8,7 @@ use crate::{
     consensus::protocol::Outcome,
     module::{
         channels::Tags,
-        tasks::{JoinLog, Prepare, Replicate, Task},
+        components::tasks::{JoinLog, Prepare, Replicate, Task},
     },
 };
 

@@ -8,8 +8,8 @@ use crate::{
     consensus::{codecs::SessionMessageHeader, protocol::Outcome, quorum::Committed},
     module::{
         channels,
+        components::tasks::{Prepare, Replay, Task, TruncateLog},
         sessions::Sessions,
-        tasks::{Prepare, Replay, Task, TruncateLog},
     },
     test_driver::CYCLES_MAX,
 };

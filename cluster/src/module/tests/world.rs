@@ -14,6 +14,7 @@ use crate::{
         versions::Validator,
     },
     module::{
+        components::tasks::{Progress, Task, TaskNeeds},
         context::ModuleContext,
         control::Control,
         events::Outbox,
@@ -21,8 +22,8 @@ use crate::{
         log::{Log, leader::LeaderLog},
         member_list::MemberList,
         monitoring::counters::{self, ModuleCounters},
-        services::{self, Services, replays::Replays, requests::ServiceRequests},
-        tasks::{Progress, Task, TaskNeeds},
+        service_requests::ServiceRequests,
+        services::{self, Services, replays::Replays},
     },
     service::joined_log,
     test_driver::{CYCLES_MAX, TestDriver},

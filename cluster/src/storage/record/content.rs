@@ -40,7 +40,7 @@ pub(crate) struct Record {
     pub(crate) clean_stop: Vec<i64>,
     /// The recordings to delete, as `archive_ops::store` lists them.
     pub(crate) garbage: Vec<i64>,
-    /// The recordings of an unfinished snapshot install, as `module::snapshot::install` lists them.
+    /// The recordings of an unfinished snapshot install, as `module::install_note` lists them.
     pub(crate) install: Vec<i64>,
 }
 

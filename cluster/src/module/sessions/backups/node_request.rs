@@ -7,11 +7,11 @@ use taranis_transport::uri::{HostPort, keys};
 use super::known::BackupState;
 use crate::{
     client::PROTOCOL_VERSION,
-    consensus::codecs::backup::{
-        BackupQuery, HeartbeatRequest, StandbySnapshot, StandbySnapshotEntry,
+    consensus::{
+        codecs::backup::{BackupQuery, HeartbeatRequest, StandbySnapshot, StandbySnapshotEntry},
+        known_nodes::BackupProgress,
     },
-    consensus::known_nodes::BackupProgress,
-    module::SERVICES_MAX,
+    module::context::SERVICES_MAX,
     storage::recording_log::layout::{ENDPOINT_LENGTH_MAX, Entry, Kind, NO_SERVICE},
 };
 

@@ -4,7 +4,6 @@
 //! With a [`Binder`], a leader binds and forgets callers.
 
 mod binding;
-mod component;
 mod departures;
 mod replies;
 
@@ -15,7 +14,7 @@ use taranis_runtime::{
     sbe::{Malformed, Message as _},
 };
 
-pub(crate) use self::{binding::Binder, component::CallerBinding};
+pub(crate) use binding::Binder;
 
 use crate::consensus::{
     codecs::callers::{Bind, CallerEntry, CallerSnapshot, Receipt},

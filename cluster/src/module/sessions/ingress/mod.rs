@@ -1,8 +1,7 @@
 //! Polls the ingress images for client messages, and gives each image a fair share (09 §6.1).
 
 pub(super) mod image_index;
-pub(crate) mod subscriptions;
-pub(super) mod throttle;
+pub(crate) mod throttle;
 
 use taranis_transport::{
     client::{ClientError, ImageChange, ImageInfo, ImageSet, Pending, Subscription},
@@ -25,7 +24,7 @@ pub(crate) struct Ingress {
 
 /// The purpose of an ingress subscription on IPC.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Ipc {
+pub(crate) enum Ipc {
     /// Any client on the leader's driver, as `ingress_ipc_allowed` permits.
     Public,
     /// The clients that the member's own process has created.
@@ -70,7 +69,7 @@ impl Ingress {
     ///
     /// # Errors
     /// Fails if the driver refuses the subscription, which is then not requested again.
-    pub(super) fn add_second_subscription(
+    pub(crate) fn add_second_subscription(
         &mut self,
         which: Ipc,
         add: impl FnOnce() -> Result<Pending<Subscription>, ClientError>,
@@ -96,7 +95,7 @@ impl Ingress {
 
     /// Returns whether the second subscription has been neither added nor refused.
     #[inline]
-    pub(super) fn lacks_second_subscription(&self, which: Ipc) -> bool {
+    pub(crate) fn lacks_second_subscription(&self, which: Ipc) -> bool {
         matches!(
             self.beside.get(which as usize),
             Some(SecondSubscription::None | SecondSubscription::Adding(_))
@@ -110,7 +109,7 @@ impl Ingress {
     }
 
     /// Returns whether an image has come or gone.
-    pub(super) fn has_image_changes(&mut self) -> bool {
+    pub(crate) fn has_image_changes(&mut self) -> bool {
         let mut others = self.beside.iter_mut().filter_map(SecondSubscription::get);
         self.subscription.has_image_changes() || others.any(|it| it.has_image_changes())
     }

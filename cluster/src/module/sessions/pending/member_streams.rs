@@ -8,7 +8,7 @@ use taranis_transport::uri::{ChannelUri, HostPort, UriError, keys};
 use crate::{
     archive_ops::snapshot::{MODULE_STREAM, SERVICE_STREAM},
     consensus::members::{Members, address_in},
-    module::ModuleContext,
+    module::context::ModuleContext,
 };
 
 /// The members' streams, each as a port and a stream id. Hosts are not compared, because a host has

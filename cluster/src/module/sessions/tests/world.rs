@@ -20,7 +20,7 @@ use crate::{
         quorum::Committed,
     },
     module::{
-        ModuleContext,
+        context::ModuleContext,
         sessions::{Ingress, LogPublisher, SessionRole, Sessions, TermBeginning, Time},
     },
     test_driver::{CYCLES_MAX, TestDriver},

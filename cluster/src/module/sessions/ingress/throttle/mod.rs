@@ -19,7 +19,7 @@ use self::counts::Counts;
 
 /// The longest wait for the services that is allowed. A client may have to wait for two windows, because the
 /// leader learns only at the end of a batch that its previous message is applied.
-pub(super) const WAIT_MAX_NS: i64 = 400_000_000;
+pub(crate) const WAIT_MAX_NS: i64 = 400_000_000;
 /// The first window in bytes, which is about ten short messages. Only a lasting queue makes it smaller.
 const FIRST_WINDOW: i64 = 2 << 10;
 /// The window of messages is measured as if each had this many bytes.
@@ -36,15 +36,15 @@ const ROUND_TRIPS: usize = 4;
 
 /// How far a leader's log has come.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Progress {
-    pub(super) appended: i64,
-    pub(super) committed: i64,
-    pub(super) now_ns: i64,
+pub(crate) struct Progress {
+    pub(crate) appended: i64,
+    pub(crate) committed: i64,
+    pub(crate) now_ns: i64,
 }
 
 /// The clients' messages that a leader may append.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::module::sessions) struct Allowance {
+pub(crate) struct Allowance {
     /// The last log position at which a message may begin.
     limit: i64,
     /// The most messages that may precede one in this term.
@@ -262,7 +262,7 @@ impl Measurements {
 
 /// Decides how much more of its clients' messages a leader takes.
 #[derive(Debug)]
-pub(super) struct Throttle {
+pub(crate) struct Throttle {
     /// How long a committed message may wait for the services.
     wait_ns: i64,
     /// The windows of bytes and of messages.
@@ -273,7 +273,7 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    pub(super) fn new(wait_ns: i64) -> Self {
+    pub(crate) fn new(wait_ns: i64) -> Self {
         Self {
             wait_ns,
             windows: None,
@@ -292,7 +292,7 @@ impl Throttle {
     /// `services` finds the position of the slowest service, which is at most
     /// the commit position, or `None` while one reads no log.
     #[inline]
-    pub(super) fn allowance(
+    pub(crate) fn allowance(
         &mut self,
         log: Progress,
         messages: i64,
@@ -305,7 +305,7 @@ impl Throttle {
     }
 
     /// Forgets the measurements, because the log of the next term may end earlier.
-    pub(super) fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         *self = Self::new(self.wait_ns);
     }
 
