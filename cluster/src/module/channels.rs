@@ -35,7 +35,8 @@ pub(super) fn log_publication(
     context: &ModuleContext,
     own: &Member,
     tags: Tags,
-    (shape, position): (Option<LogShape>, i64),
+    shape: Option<LogShape>,
+    position: i64,
     is_alone: bool,
 ) -> Result<String, UriError> {
     let mut channel = ChannelUri::parse(&context.log_channel)?;
@@ -264,7 +265,7 @@ mod tests {
     #[test]
     fn a_new_log_starts_at_term_0_and_goes_to_destinations_08_3_2() {
         let context = ModuleContext::default();
-        let channel = log_publication(&context, &member(), TAGS, (None, 0), false).unwrap();
+        let channel = log_publication(&context, &member(), TAGS, None, 0, false).unwrap();
         assert_is(
             &channel,
             "aeron:udp?term-length=64m|alias=log|tags=7,8|ssc=false|control-mode=manual|control=h:0|init-term-id=0|term-id=0|\
@@ -283,8 +284,9 @@ mod tests {
             term_length: 65_536,
             mtu_length: 1408,
         };
-        let at = (Some(shape), 65_536 + 96);
-        let channel = log_publication(&context, &member(), TAGS, at, true).unwrap();
+        let position = 65_536 + 96;
+        let channel =
+            log_publication(&context, &member(), TAGS, Some(shape), position, true).unwrap();
         assert_is(
             &channel,
             "aeron:udp?endpoint=224.0.1.1:9|mtu=1408|alias=log|tags=7,8|ssc=true|init-term-id=5|term-id=6|term-offset=96|\
@@ -338,7 +340,7 @@ mod tests {
             channel: 1,
             entity: 2,
         };
-        let log = log_publication(&unbound, &own, tags, (None, 0), false).unwrap();
+        let log = log_publication(&unbound, &own, tags, None, 0, false).unwrap();
         assert!(!log.contains("control="), "{log}");
         assert_is(
             &ingress_subscription("aeron:udp?term-length=64k", &own).unwrap(),

@@ -190,8 +190,15 @@ impl ModuleFiles {
         (is_copied.then(|| self.state.next_done()).flatten()).or_else(|| self.log.next_done())
     }
 
-    pub(super) fn propose(&mut self, ticket: Ticket, candidate_term: i64, at: (i64, i64)) {
-        self.state.propose(ticket, candidate_term, at);
+    pub(super) fn propose(
+        &mut self,
+        ticket: Ticket,
+        candidate_term: i64,
+        timestamp: i64,
+        log_position: i64,
+    ) {
+        self.state
+            .propose(ticket, candidate_term, (timestamp, log_position));
         self.votes.set(self.state.synced_votes());
     }
 

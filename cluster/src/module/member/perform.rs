@@ -41,7 +41,7 @@ impl RunningMember {
                 let timestamp = all.context.time_unit.to_millis(all.log.timestamp(all.now));
                 let position = all.recording.recorded().position();
                 all.files
-                    .propose(ticket, candidate_term, (timestamp, position));
+                    .propose(ticket, candidate_term, timestamp, position);
             }
             Effect::WriteNodeState { ticket, entry } => all.files.write_entry(ticket, entry),
             Effect::StoreNodeState(entry) => all.files.store_entry(entry),

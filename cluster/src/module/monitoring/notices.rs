@@ -124,7 +124,8 @@ impl Notices {
     /// `timeout_ns`. One that has never been heard gets that long too.
     pub(crate) fn look_as_leader(
         &mut self,
-        (now_ns, timeout_ns): (i64, i64),
+        now_ns: i64,
+        timeout_ns: i64,
         is_there: impl Fn(i32) -> bool,
         is_voter: impl Fn(i32) -> bool,
     ) {
@@ -223,7 +224,7 @@ mod tests {
             }
             let is_there = |id| (25 * i64::from(id)..70).contains(&second);
             notices.look(now_ns, is_there);
-            notices.look_as_leader((now_ns, 3 * SECOND_NS), is_there, |_| true);
+            notices.look_as_leader(now_ns, 3 * SECOND_NS, is_there, |_| true);
         }
         assert_eq!(
             LINES.take(),

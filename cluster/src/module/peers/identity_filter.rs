@@ -271,7 +271,7 @@ impl IdentityFilter {
             && let Some((ours, theirs)) = own.confirmed().or(of_backup).zip(identity.or(origin))
         {
             if ours != theirs {
-                self.report_conflict(member_id, (Claim::Confirmed(ours), ours), theirs, faults);
+                self.report_conflict(member_id, Claim::Confirmed(ours), ours, theirs, faults);
                 return false;
             }
             self.has_met_origin |= of_backup.is_some() && identity.is_some();
@@ -290,7 +290,7 @@ impl IdentityFilter {
             self.admitted = Some(theirs);
             return true;
         };
-        self.report_conflict(member_id, (own, other), theirs, faults);
+        self.report_conflict(member_id, own, other, theirs, faults);
         false
     }
 
@@ -298,7 +298,8 @@ impl IdentityFilter {
     fn report_conflict(
         &mut self,
         member_id: i32,
-        (own, other): (Claim, Identity),
+        own: Claim,
+        other: Identity,
         theirs: Identity,
         faults: &mut Faults,
     ) {

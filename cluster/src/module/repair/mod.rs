@@ -49,14 +49,17 @@ impl RepairStart {
         }
     }
 
-    /// Has the archive read a range, unless it is busy. Returns the read's token.
+    /// Has the archive read a range of a recording, or else of the output stream with this format, unless
+    /// it is busy. Returns the read's token.
     pub(crate) fn read(
         &mut self,
-        of: (Option<i64>, i32),
+        recording_id: Option<i64>,
+        format: i32,
         range: Range<i64>,
         purpose: Purpose,
     ) -> Option<i64> {
-        self.reads.send(self.link.as_ref()?, of, range, purpose)
+        self.reads
+            .send(self.link.as_ref()?, recording_id, format, range, purpose)
     }
 
     /// Returns the purpose of a read that the archive has answered, and forgets the read.

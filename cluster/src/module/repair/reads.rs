@@ -54,7 +54,8 @@ impl Reads {
     pub(super) fn send(
         &mut self,
         link: &RepairLink,
-        (recording_id, format): (Option<i64>, i32),
+        recording_id: Option<i64>,
+        format: i32,
         range: Range<i64>,
         purpose: Purpose,
     ) -> Option<i64> {

@@ -504,7 +504,8 @@ impl Services {
 
     /// Whether an ack of this position would refer to this stream, and not to an earlier log that
     /// began at the same position.
-    pub(super) fn have_come_to(&self, stream: (i32, i32), log_position: i64) -> bool {
+    pub(super) fn have_come_to(&self, session_id: i32, stream_id: i32, log_position: i64) -> bool {
+        let stream = (session_id, stream_id);
         self.acks.is_unambiguous(log_position, |client_id| {
             positions(self.aeron.counters())
                 .any(|(of, reader, _)| (of, reader) == (stream, client_id))

@@ -77,8 +77,13 @@ impl Answers {
         self.pending.retain_mut(|answer| {
             match messenger.poll(&mut answer.egress, &answer.response, answer.id) {
                 Progress::Connected => {
-                    let ids = (answer.id, answer.correlation_id);
-                    if messenger.send_event(&answer.egress, ids, answer.code, &answer.detail) {
+                    if messenger.send_event(
+                        &answer.egress,
+                        answer.id,
+                        answer.correlation_id,
+                        answer.code,
+                        &answer.detail,
+                    ) {
                         return false;
                     }
                 }

@@ -55,7 +55,7 @@ pub(crate) enum Progress {
 impl Egress {
     /// Creates the egress of a session and requests its counter. The first poll requests the
     /// publication.
-    pub(super) fn connect(aeron: &Aeron, cluster_id: i32, (id, info): (i64, &str)) -> Self {
+    pub(super) fn connect(aeron: &Aeron, cluster_id: i32, id: i64, info: &str) -> Self {
         let mut key = [0; 12];
         let (first, second) = key.split_at_mut(4);
         first.copy_from_slice(&cluster_id.to_le_bytes());

@@ -147,7 +147,8 @@ impl Messenger {
     pub(super) fn send_event(
         &self,
         egress: &Egress,
-        (cluster_session_id, correlation_id): (i64, i64),
+        cluster_session_id: i64,
+        correlation_id: i64,
         code: EventCode,
         detail: &str,
     ) -> bool {

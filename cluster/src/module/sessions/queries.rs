@@ -198,7 +198,7 @@ pub(super) fn refuse(
         return;
     }
     if batch.head.is_plain {
-        messenger.send_event(&session.egress, (id, -1), EventCode::Error, detail);
+        messenger.send_event(&session.egress, id, -1, EventCode::Error, detail);
         return;
     }
     let mut entry = Vec::new();

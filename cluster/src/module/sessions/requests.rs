@@ -145,7 +145,7 @@ impl Sessions {
             }
             (IngressMessage::SessionConnectRequest(request), _) => {
                 let cluster = Trailer::of(fragment.payload).and_then(|it| it.identity);
-                self.on_connect((&request, cluster), image, (is_leader, time));
+                self.on_connect(&request, cluster, image, is_leader, time);
             }
             (IngressMessage::Query(query), _) => {
                 let action =
@@ -329,7 +329,7 @@ impl Sessions {
         };
         for request in requests.skip(skipped) {
             if let Err(why) = self.packer.take(request, may_pack, &mut to) {
-                return self.on_not_taken(why, (id, request.len()), taken, time);
+                return self.on_not_taken(why, id, request.len(), taken, time);
             }
         }
         (to.session.heard_ns, to.session.taken) = (time.mono_ns, taken);
@@ -340,7 +340,8 @@ impl Sessions {
     fn on_not_taken(
         &mut self,
         why: NotTaken,
-        (id, length): (i64, usize),
+        id: i64,
+        length: usize,
         taken: IngressPosition,
         time: Time,
     ) -> Action {
@@ -380,7 +381,7 @@ impl Sessions {
         let session = self.open.get(id);
         session.is_some_and(|it| {
             self.messenger
-                .send_event(&it.egress, (id, -1), EventCode::Error, &detail)
+                .send_event(&it.egress, id, -1, EventCode::Error, &detail)
         })
     }
 
@@ -403,9 +404,11 @@ impl Sessions {
     /// Handles a connect request. A Taranis client that has had a session names its `cluster`.
     fn on_connect(
         &mut self,
-        (request, cluster): (&SessionConnectRequest<'_>, Option<Identity>),
+        request: &SessionConnectRequest<'_>,
+        cluster: Option<Identity>,
         image: &ImageInfo,
-        (is_leader, time): (bool, Time),
+        is_leader: bool,
+        time: Time,
     ) {
         let channel = match self.messenger.response_channel(request, image) {
             Ok(channel) => channel.into_boxed_str(),
@@ -437,7 +440,7 @@ impl Sessions {
                 .begin(id, request.encoded_credentials, time);
             let info = session_info(request.client_info, image);
             let cluster_id = self.messenger.settings().cluster_id;
-            let mut egress = Egress::connect(self.messenger.aeron(), cluster_id, (id, &info));
+            let mut egress = Egress::connect(self.messenger.aeron(), cluster_id, id, &info);
             let since_ns = self.request_publication(&mut egress, &response, id, time);
             self.connecting.push(ConnectRequest {
                 id,

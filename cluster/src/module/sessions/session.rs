@@ -142,7 +142,7 @@ impl ClusterSession {
     /// Starts connecting the egress, unless it already exists.
     pub(super) fn connect(&mut self, aeron: &Aeron, cluster_id: i32) {
         if self.egress.is_absent() {
-            self.egress = Egress::connect(aeron, cluster_id, (self.id, &self.response.channel));
+            self.egress = Egress::connect(aeron, cluster_id, self.id, &self.response.channel);
         }
     }
 

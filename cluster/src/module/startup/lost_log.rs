@@ -66,7 +66,7 @@ impl LogReset {
         };
         let last_term = files.log.term_history().last_term();
         files.write_entry(TICKET, entry);
-        files.propose(TICKET, last_term, (self.timestamp, 0));
+        files.propose(TICKET, last_term, self.timestamp, 0);
         self.entry = Some(entry);
     }
 
@@ -113,7 +113,8 @@ pub(super) enum Search {
 pub(super) fn on_unnamed(
     found: Option<RecordingInfo>,
     files: &mut ModuleFiles,
-    (cluster_dir, archive_dir): (&Path, &Path),
+    cluster_dir: &Path,
+    archive_dir: &Path,
     faults: &mut Faults,
 ) -> Search {
     let Some(log) = found else {

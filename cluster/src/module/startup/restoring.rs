@@ -84,7 +84,8 @@ impl SnapshotLoader {
     /// snapshot is skipped.
     pub(crate) fn poll(
         &mut self,
-        (aeron, now): (&Aeron, Now),
+        aeron: &Aeron,
+        now: Now,
         faults: &mut Faults,
     ) -> Result<Option<Option<LoadedSnapshot>>, ModuleError> {
         let Some(set) = self.sets.front() else {
@@ -96,7 +97,7 @@ impl SnapshotLoader {
             let set = self.sets.pop_front();
             return Ok(Some(set.map(|set| LoadedSnapshot { set, pieces })));
         };
-        match self.read(part, at.log_position, (aeron, now)) {
+        match self.read(part, at.log_position, aeron, now) {
             Ok(false) => {}
             Ok(true) => {
                 self.part += 1;
@@ -124,7 +125,8 @@ impl SnapshotLoader {
         &mut self,
         part: Part,
         log_position: i64,
-        (aeron, now): (&Aeron, Now),
+        aeron: &Aeron,
+        now: Now,
     ) -> Result<bool, SnapshotError> {
         let Some(replay) = &mut self.replay else {
             let recording = (part.recording_id, part.end);

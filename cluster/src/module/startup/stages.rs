@@ -414,9 +414,9 @@ impl Starting {
             }
             (Step::Find(from, request), _) => {
                 if let Poll::Ready(found) = archive.find(request, *from, context.log_stream_id)? {
-                    let directories = (&*context.dir, &*self.archive_dir);
-                    recovering.step = match lost_log::on_unnamed(found, files, directories, faults)
-                    {
+                    let search =
+                        lost_log::on_unnamed(found, files, &context.dir, &self.archive_dir, faults);
+                    recovering.step = match search {
                         Search::From(next) => Step::Find(next, Request::default()),
                         Search::Reinstated => Step::Reinstate,
                         Search::Ended => restore(files, None, faults)?,
@@ -445,7 +445,7 @@ impl Starting {
         else {
             return Ok(());
         };
-        let Some(restored) = restoring.poll((&self.aeron, now), faults)? else {
+        let Some(restored) = restoring.poll(&self.aeron, now, faults)? else {
             return Ok(());
         };
         let has_peers = self.members.len() > 1 || files.membership.is_some();

@@ -143,7 +143,7 @@ impl Component for LagWatch {
             let slowest = (lag.bytes > 0)
                 .then(|| needs.services.slowest_position(needs.log))
                 .flatten();
-            if let Some(at) = positions(needs, (election.common().notified, self.sent), slowest) {
+            if let Some(at) = positions(needs, election.common().notified, self.sent, slowest) {
                 let interval_ns = election.settings().leader_heartbeat_interval_ns;
                 lag.update(at, needs.now.mono_ns, interval_ns);
             }
@@ -179,7 +179,8 @@ impl Component for LagWatch {
 /// Samples what a follower has of the live log, if it has an image.
 fn positions(
     needs: &mut LagWatchNeeds<'_>,
-    (committed, sent): (i64, i64),
+    committed: i64,
+    sent: i64,
     slowest_service: Option<i64>,
 ) -> Option<Positions> {
     let recorded = needs.recording.recorded().position();

@@ -68,7 +68,8 @@ impl PurgeHolds {
         &mut self,
         follower: Follower,
         position: i64,
-        (now_ns, timeout_ns): (i64, i64),
+        now_ns: i64,
+        timeout_ns: i64,
     ) -> Verdict {
         let hold = self.0.entry(follower.id).or_default();
         hold.install.take_if(|snapshot| {
@@ -119,14 +120,16 @@ mod tests {
         Rank { term, position }
     }
 
-    fn ask(holds: &mut PurgeHolds, follower: (i32, bool, Option<Rank>), now_ns: i64) -> Verdict {
-        let (id, is_alive, reported) = follower;
-        let follower = Follower {
+    fn follower(id: i32, is_alive: bool, reported: Option<Rank>) -> Follower {
+        Follower {
             id,
             is_alive,
             reported,
-        };
-        holds.holds(follower, PURGE, (now_ns, TIMEOUT_NS))
+        }
+    }
+
+    fn ask(holds: &mut PurgeHolds, follower: Follower, now_ns: i64) -> Verdict {
+        holds.holds(follower, PURGE, now_ns, TIMEOUT_NS)
     }
 
     #[test]
@@ -138,7 +141,11 @@ mod tests {
             (false, Some(rank(3, 0)), Free),
             (false, None, Free),
         ] {
-            let verdict = ask(&mut PurgeHolds::default(), (1, is_alive, reported), 0);
+            let verdict = ask(
+                &mut PurgeHolds::default(),
+                follower(1, is_alive, reported),
+                0,
+            );
             assert_eq!(verdict, expected, "{is_alive} {reported:?}");
         }
     }
@@ -147,19 +154,19 @@ mod tests {
     fn a_snapshot_install_holds_a_purge_back_even_while_the_member_is_silent() {
         let mut holds = PurgeHolds::default();
         holds.on_snapshot_request(1, SNAPSHOT);
-        assert_eq!(ask(&mut holds, (1, false, None), 0), Begins);
+        assert_eq!(ask(&mut holds, follower(1, false, None), 0), Begins);
         // This report must not count as having the snapshot. An uncommitted tail of an old term can
         // reach beyond the leader's snapshot position.
         let old_tail = Some(rank(2, 5_000));
-        assert_eq!(ask(&mut holds, (1, false, old_tail), 1), Continues);
-        assert_eq!(ask(&mut holds, (1, true, Some(SNAPSHOT)), 2), Free);
-        assert_eq!(ask(&mut holds, (1, false, None), 3), Free);
+        assert_eq!(ask(&mut holds, follower(1, false, old_tail), 1), Continues);
+        assert_eq!(ask(&mut holds, follower(1, true, Some(SNAPSHOT)), 2), Free);
+        assert_eq!(ask(&mut holds, follower(1, false, None), 3), Free);
     }
 
     #[test]
     fn each_member_has_its_own_timeout_and_a_new_one_only_after_a_purge() {
         let mut holds = PurgeHolds::default();
-        let behind = |id| (id, true, Some(rank(3, 0)));
+        let behind = |id| follower(id, true, Some(rank(3, 0)));
         assert_eq!(ask(&mut holds, behind(1), 0), Begins);
         assert_eq!(ask(&mut holds, behind(1), TIMEOUT_NS), Expires);
         holds.on_snapshot_request(1, SNAPSHOT);

@@ -243,7 +243,7 @@ impl LogRetention {
         let election = needs.election;
         let position = self.retention.due().filter(|_| election.leads())?;
         let (member, now_ns) = (needs.own.id, needs.now.mono_ns);
-        let times = (now_ns, needs.context.purge_wait_timeout.0);
+        let timeout_ns = needs.context.purge_wait_timeout.0;
         let mut awaited = None;
         for behind in needs.members.others().map(|other| other.id) {
             let follower = Follower {
@@ -253,7 +253,7 @@ impl LogRetention {
                 is_alive: election.is_heard(behind, now_ns) || needs.peers.is_connected(behind),
                 reported: election.common().evidence_of(behind).map(|it| it.rank()),
             };
-            let verdict = self.holds.holds(follower, position, times);
+            let verdict = self.holds.holds(follower, position, now_ns, timeout_ns);
             if matches!(verdict, Verdict::Begins | Verdict::Continues) {
                 awaited.get_or_insert(behind);
             }

@@ -95,7 +95,7 @@ impl Component for Connections {
         needs.notices.look(now_ns, is_there);
         let timeout_ns = election.settings().leader_heartbeat_timeout_ns;
         let is_voter = |member| election.common().is_voter(member);
-        (needs.notices).look_as_leader((now_ns, timeout_ns), is_there, is_voter);
+        (needs.notices).look_as_leader(now_ns, timeout_ns, is_there, is_voter);
         // A member that hears no majority has nothing to do but to reach the absent ones.
         let since_ns = now_ns.saturating_sub(timeout_ns);
         let is_isolated = !election.is_closed() && !election.hears_quorum_since(since_ns);

@@ -178,20 +178,21 @@ impl LogRepair {
             && (1..=window(needs).min(BLOCK)).contains(&query.length.into());
         let id = needs.recording.id();
         if !is_valid || id.is_none() || needs.repair_start.link().is_none() {
-            return self.supply((member_id, elections), SECTOR, &[], needs);
+            return self.supply(member_id, elections, SECTOR, &[], needs);
         }
         let range = query.position..verified.min(query.position + i64::from(query.length));
         let purpose = Purpose::Log {
             member_id,
             elections,
         };
-        needs.repair_start.read((id, query.format), range, purpose);
+        needs.repair_start.read(id, query.format, range, purpose);
     }
 
     /// Sends the result of a read to the member that has asked for it.
     pub(super) fn supply(
         &self,
-        (member_id, elections): (i32, u32),
+        member_id: i32,
+        elections: u32,
         mut position: i64,
         bytes: &[u8],
         needs: &mut RepairNeeds<'_>,

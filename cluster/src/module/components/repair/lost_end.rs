@@ -79,8 +79,8 @@ impl LostEnd {
         }
         if is_lost {
             let end = self.damage.range.start.min((self.frame & -BLOCK) + BLOCK);
-            let of = (Some(self.damage.recording_id), self.damage.format);
-            (needs.repair_start).read(of, self.frame & -SECTOR..end, Purpose::LostEnd);
+            let (id, range) = (Some(self.damage.recording_id), self.frame & -SECTOR..end);
+            (needs.repair_start).read(id, self.damage.format, range, Purpose::LostEnd);
             self.due_ns = now_ns + READ_TIMEOUT_NS;
         } else {
             let query = query_of(self.last_unit(), self.damage.format, needs)?;

@@ -105,7 +105,7 @@ impl Repair {
                     elections,
                 }) => {
                     self.log
-                        .supply((member_id, elections), position, &bytes, needs);
+                        .supply(member_id, elections, position, &bytes, needs);
                 }
                 Some(Purpose::OwnTail) => {
                     if let Some(tail) = &mut self.tail {
@@ -123,7 +123,7 @@ impl Repair {
                     };
                     let (read, verified) = ((!is_early).then_some(sound), self.verified());
                     self.tail_supply
-                        .on_read((member_id, token), read, verified, needs);
+                        .on_read(member_id, token, read, verified, needs);
                 }
                 Some(Purpose::Output(purpose)) => {
                     self.output.on_read(purpose, position, &bytes, needs)

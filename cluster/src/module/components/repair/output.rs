@@ -172,7 +172,7 @@ fn read_for(query: OutputQuery, needs: &mut RepairNeeds<'_>) {
 
 fn read(range: Range<i64>, format: i32, purpose: OutputPurpose, needs: &mut RepairNeeds<'_>) {
     let purpose = Purpose::Output(purpose);
-    needs.repair_start.read((None, format), range, purpose);
+    needs.repair_start.read(None, format, range, purpose);
 }
 
 fn ask(wanted: &Damage, cursor: Cursor, needs: &mut RepairNeeds<'_>) {

@@ -193,14 +193,11 @@ impl TailCheck {
         let (position, now_ns) = (self.position(), needs.now.mono_ns);
         let Some(length) = self.frames().map(|it| it.bytes.len() as i64) else {
             let end = tail_end.min((position & -BLOCK) + BLOCK);
-            let (of, range) = (
-                (Some(self.rest.recording_id), self.rest.format),
-                position & -SECTOR..end,
-            );
+            let (id, range) = (Some(self.rest.recording_id), position & -SECTOR..end);
             if !matches!(self.own, Own::Reading { timeout_ns, .. } if now_ns < timeout_ns)
                 && needs
                     .repair_start
-                    .read(of, range, Purpose::OwnTail)
+                    .read(id, self.rest.format, range, Purpose::OwnTail)
                     .is_some()
             {
                 let timeout_ns = now_ns + READ_TIMEOUT_NS;

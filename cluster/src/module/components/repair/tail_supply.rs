@@ -83,7 +83,7 @@ impl TailSupply {
         let (end, purpose) = (end.min(position + length), Purpose::Tail { member_id });
         if let Some(token) = needs
             .repair_start
-            .read((id, query.format), position..end, purpose)
+            .read(id, query.format, position..end, purpose)
         {
             let read = Read {
                 token,
@@ -100,7 +100,8 @@ impl TailSupply {
     /// the position `verified` on.
     pub(super) fn on_read(
         &mut self,
-        (member_id, token): (i32, i64),
+        member_id: i32,
+        token: i64,
         sound: Option<Sound<'_>>,
         verified: i64,
         needs: &mut RepairNeeds<'_>,

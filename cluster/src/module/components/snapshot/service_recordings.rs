@@ -59,8 +59,9 @@ fn being_recorded(needs: &CollectorNeeds<'_>) -> Vec<i64> {
     let on_default = all.filter(|_| searched != SERVICE_STREAM);
     let streams = aerons.chain(on_default.map(|client| (client, SERVICE_STREAM)));
     let (counters, archive_id) = (needs.aeron.counters(), needs.archive.archive_id());
+    let channel = &needs.context.snapshot_channel;
     streams
-        .flat_map(|stream| sessions_of(counters, stream, &needs.context.snapshot_channel))
+        .flat_map(|(client_id, stream_id)| sessions_of(counters, client_id, stream_id, channel))
         .filter_map(|session_id| only_recording_of(counters, archive_id, session_id))
         .collect()
 }
@@ -68,7 +69,8 @@ fn being_recorded(needs: &CollectorNeeds<'_>) -> Vec<i64> {
 /// Returns the session ids of a client's publications on a stream.
 fn sessions_of(
     counters: &CountersReader,
-    (client_id, stream_id): (i64, i32),
+    client_id: i64,
+    stream_id: i32,
     channel: &str,
 ) -> Vec<i32> {
     let limits = counters.iter().filter(|counter| {

@@ -53,10 +53,13 @@ impl JoinServices {
             return Ok(false);
         };
         let channel = Some(self.channel.as_str());
-        let stream = (self.session_id, self.stream_id);
+        let (session_id, stream_id) = (self.session_id, self.stream_id);
 
         // An ack that may be of another log must not count, not even beside late services.
-        if !needs.services.have_come_to(stream, self.log_position) {
+        if !needs
+            .services
+            .have_come_to(session_id, stream_id, self.log_position)
+        {
             return Ok(false);
         }
         let have_joined = needs.services.take_acks(self.log_position, channel)?;

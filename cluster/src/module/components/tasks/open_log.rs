@@ -71,8 +71,9 @@ fn add(needs: &TaskNeeds<'_>, shape: Option<LogShape>, position: i64) -> Result<
         entity: needs.aeron.next_correlation_id(),
     };
     let is_alone = needs.members.voter_count() == 1;
-    let at = (shape, position);
-    let channel = channels::log_publication(needs.context, needs.own, tags, at, is_alone)?;
+
+    let channel =
+        channels::log_publication(needs.context, needs.own, tags, shape, position, is_alone)?;
     let stream_id = needs.context.log_stream_id;
     let pending = needs
         .aeron

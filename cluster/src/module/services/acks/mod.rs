@@ -104,7 +104,7 @@ impl Acks {
     /// Notes that all services were asked to join a log that starts at `log_position`.
     pub(super) fn on_join(&mut self, log_position: i64, channel: &str) {
         for service in &mut self.services {
-            service.expect((log_position, Some(joined_log(channel))));
+            service.expect(log_position, Some(joined_log(channel)));
         }
     }
 
@@ -113,7 +113,7 @@ impl Acks {
         for service in &mut self.services {
             let background = service.background.take_if(|(at, _)| *at == log_position);
             if background.is_none_or(|(_, ack)| ack.is_none()) {
-                service.expect((log_position, None));
+                service.expect(log_position, None);
             }
         }
     }
@@ -339,8 +339,8 @@ impl Acks {
 }
 
 impl Service {
-    fn expect(&mut self, join: (i64, Option<i64>)) {
-        self.joins.push_back(join);
+    fn expect(&mut self, log_position: i64, log_id: Option<i64>) {
+        self.joins.push_back((log_position, log_id));
         if self.joins.len() > ACKS_MAX {
             self.joins.pop_front();
         }

@@ -238,8 +238,15 @@ impl BackupSession {
             }
         };
         self.is_served = served == Ok(true);
-        let ids = (request.id, request.correlation_id);
-        !served.unwrap_or_else(|(code, why)| messenger.send_event(&request.egress, ids, code, &why))
+        !served.unwrap_or_else(|(code, why)| {
+            messenger.send_event(
+                &request.egress,
+                request.id,
+                request.correlation_id,
+                code,
+                &why,
+            )
+        })
     }
 }
 

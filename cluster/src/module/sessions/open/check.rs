@@ -236,8 +236,13 @@ impl Upkeep {
         if reason == CloseReason::Timeout {
             self.count_timeout();
         }
-        let ids = (id, session.correlation_id);
-        messenger.send_event(&session.egress, ids, EventCode::Closed, detail);
+        messenger.send_event(
+            &session.egress,
+            id,
+            session.correlation_id,
+            EventCode::Closed,
+            detail,
+        );
         open.on_close_appended(id, position);
         true
     }
@@ -286,8 +291,13 @@ fn send_next_event(
         return false;
     }
     if session.unsent.open {
-        let ids = (id, session.correlation_id);
-        session.unsent.open = !messenger.send_event(&session.egress, ids, EventCode::Ok, "");
+        session.unsent.open = !messenger.send_event(
+            &session.egress,
+            id,
+            session.correlation_id,
+            EventCode::Ok,
+            "",
+        );
         return !session.unsent.open;
     }
     handover.confirm_invitation(session, messenger);

@@ -180,8 +180,13 @@ impl OpenSessions {
     ) -> Option<i64> {
         self.by_id.retain(|id, session| {
             if session.opened_log_position > log_position {
-                let ids = (id, session.correlation_id);
-                messenger.send_event(&session.egress, ids, EventCode::Closed, "election");
+                messenger.send_event(
+                    &session.egress,
+                    id,
+                    session.correlation_id,
+                    EventCode::Closed,
+                    "election",
+                );
                 return false;
             }
             if !keeps_egress {

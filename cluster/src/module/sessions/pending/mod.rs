@@ -132,8 +132,13 @@ impl ConnectRequests {
         self.left = 0;
         self.awaits_log = false;
         for request in self.queue.drain(..) {
-            let ids = (request.id, request.correlation_id);
-            messenger.send_event(&request.egress, ids, EventCode::Closed, "election");
+            messenger.send_event(
+                &request.egress,
+                request.id,
+                request.correlation_id,
+                EventCode::Closed,
+                "election",
+            );
             authentication.settle(request.id);
         }
     }
@@ -245,7 +250,7 @@ impl ConnectRequest {
     fn reject(&mut self, answers: &mut Answers, messenger: &mut Messenger) {
         let code = EventCode::AuthenticationRejected;
         let detail = "session failed authentication";
-        if messenger.send_event(&self.egress, (self.id, self.correlation_id), code, detail) {
+        if messenger.send_event(&self.egress, self.id, self.correlation_id, code, detail) {
             return;
         }
         let ingress_image = self.ingress_image.unwrap_or(-1);

@@ -129,7 +129,8 @@ impl GivingWay {
             now_ns,
             heartbeat_timeout_ns: settings.leader_heartbeat_timeout_ns,
             stalls,
-            voters: (others.filter_map(|it| self.voter(it, leading.term, needs))).collect(),
+            voters: (others.filter_map(|(index, id)| self.voter(index, id, leading.term, needs)))
+                .collect(),
             quorum: common.quorum_size(),
             append: election.append().position(),
             applying_ns: waits.applying.age_ns(now_ns),
@@ -166,7 +167,8 @@ impl GivingWay {
     /// Describes the voter with this index and id, if it is heard or has been found.
     fn voter(
         &self,
-        (index, id): (usize, i32),
+        index: usize,
+        id: i32,
         term: i64,
         needs: &CommitWatchNeeds<'_>,
     ) -> Option<Voter> {

@@ -151,7 +151,7 @@ impl Judge {
     }
 
     fn on_round(&mut self, round: &Round, needs: &mut DigestExchangeNeeds<'_>) {
-        let (service_id, (_, position)) = round.key;
+        let (service_id, position) = (round.subject.service_id, round.subject.to_position);
         let (series, own_id) = (service_id % DIGEST_VERSION_FACTOR, needs.own.id);
         let outcome = self.outcome(round, needs);
         // A member that is unfit already goes on recording the log.

@@ -17,7 +17,7 @@ mod tests;
 use std::collections::VecDeque;
 
 pub(crate) use self::member::DigestExchange;
-use self::round::{Difference, DigestKind, Round};
+use self::round::{Difference, DigestKind, Round, Subject};
 use crate::consensus::codecs::digest::ServiceDigest;
 
 /// The maximum number of rounds kept.
@@ -32,16 +32,19 @@ struct Digests {
 impl Digests {
     /// Adds a member's digest, and returns its round if that has changed.
     fn add(&mut self, digest: ServiceDigest, voters: &[i32], now_ns: i64) -> Option<&Round> {
-        let range = (digest.from_position, digest.to_position);
-        let key = (digest.service_id, range);
-        let at = self.rounds.iter().position(|it| it.key == key);
+        let subject = Subject {
+            service_id: digest.service_id,
+            from_position: digest.from_position,
+            to_position: digest.to_position,
+        };
+        let at = self.rounds.iter().position(|it| it.subject == subject);
         let at = at.unwrap_or_else(|| {
             if self.rounds.len() == ROUNDS_MAX {
                 // Members that catch up send many digests at once, which must not displace a difference.
                 let idle = self.rounds.iter().position(|it| it.deadline_ns().is_none());
                 self.rounds.remove(idle.unwrap_or(0));
             }
-            self.rounds.push_back(Round::new(key));
+            self.rounds.push_back(Round::new(subject));
             self.rounds.len() - 1
         });
         let round = self.rounds.get_mut(at)?;

@@ -67,10 +67,17 @@ enum Tally {
     Tied(i64, i64),
 }
 
+/// What the digests of one round cover: a service, and a range of the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Subject {
+    pub(super) service_id: i32,
+    pub(super) from_position: i64,
+    pub(super) to_position: i64,
+}
+
 #[derive(Debug)]
 pub(super) struct Round {
-    /// The service id of its digests, and their log range.
-    pub(super) key: (i32, (i64, i64)),
+    pub(super) subject: Subject,
     digests: Vec<ServiceDigest>,
     /// The end of the wait for further digests, while the members are split.
     deadline_ns: Option<i64>,
@@ -79,9 +86,9 @@ pub(super) struct Round {
 }
 
 impl Round {
-    pub(super) const fn new(key: (i32, (i64, i64))) -> Self {
+    pub(super) const fn new(subject: Subject) -> Self {
         Self {
-            key,
+            subject,
             digests: Vec::new(),
             deadline_ns: None,
             is_overdue: false,
@@ -114,12 +121,12 @@ impl Round {
     }
 
     pub(super) fn differences(&self, voters: &[i32]) -> Vec<Difference> {
-        let ((service_id, log), mut found) = (self.key, Vec::new());
+        let (subject, mut found) = (self.subject, Vec::new());
         for what in DigestKind::ALL {
             let difference = |member_id, digests| Difference {
                 member_id,
-                service_id,
-                log,
+                service_id: subject.service_id,
+                log: (subject.from_position, subject.to_position),
                 what,
                 digests,
             };
@@ -157,7 +164,7 @@ impl Round {
         let is_other_voter = |(id, _): &(i32, i64)| *id != member_id && voters.contains(id);
         let mut others = self.values(kind).filter(is_other_voter);
         let is_of_state = kind == DigestKind::State
-            && self.key.0 / DIGEST_VERSION_FACTOR != i32::from(STREAM_ONLY);
+            && self.subject.service_id / DIGEST_VERSION_FACTOR != i32::from(STREAM_ONLY);
         match self.tally(kind, voters) {
             Tally::Open => None,
             Tally::Majority(agreed) if agreed == own => {

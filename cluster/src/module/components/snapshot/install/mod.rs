@@ -249,7 +249,7 @@ impl SnapshotInstaller {
                     timestamp: 0,
                 };
                 let log = response.log_recording_id;
-                let fetch = self.fetch(install, (start, Vec::new()), log, needs)?;
+                let fetch = self.fetch(install, start, Vec::new(), log, needs)?;
                 return Ok(Some(Step::ReadVersion(Box::new(VersionProbe::new(
                     fetch, log,
                 )))));
@@ -367,8 +367,8 @@ impl SnapshotInstaller {
             self.copies = Copies::default();
             return Ok(Step::Ask(0, None));
         }
-        let snapshot = (offer.at, offer.parts.clone());
-        let fetch = self.fetch(install, snapshot, offer.log_recording_id, needs)?;
+        let parts = offer.parts.clone();
+        let fetch = self.fetch(install, offer.at, parts, offer.log_recording_id, needs)?;
         let log = (!offer.is_seed()).then_some((offer.log_recording_id, offer.at.log_position));
         Ok(Step::Copy(offer, Box::new(fetch.with_log(log))))
     }
@@ -377,7 +377,8 @@ impl SnapshotInstaller {
     fn fetch(
         &mut self,
         install: &SnapshotInstall,
-        (at, parts): (At, Vec<Part>),
+        at: At,
+        parts: Vec<Part>,
         log_recording_id: i64,
         needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Result<SnapshotFetch, ModuleError> {
