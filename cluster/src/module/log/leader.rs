@@ -90,7 +90,7 @@ impl LeaderLog {
     pub(crate) fn has_room(&self) -> bool {
         self.publication()
             .and_then(ExclusivePublication::available_window)
-            > Some(0)
+            .is_some_and(|window| window > 0)
     }
 
     /// Returns the role in which this member handles the requests of clients and services.

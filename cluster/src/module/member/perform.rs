@@ -198,9 +198,11 @@ fn warn(report: Report, seed_term: Option<i64>) {
         Report::AllOurs => tracing::warn!(
             "no member runs Java: set cluster.rules = \"strict\" on one member after the other. Until then answered messages are as safe, and elections take longer"
         ),
-        Report::Hole { term } if Some(term) < seed_term => tracing::warn!(
-            "a member is kept out: it lacks the snapshot that this log was seeded from, and runs Java, which copies none. Start it on a copy of a stopped member's directories"
-        ),
+        Report::Hole { term } if seed_term.is_some_and(|seed_term| term < seed_term) => {
+            tracing::warn!(
+                "a member is kept out: it lacks the snapshot that this log was seeded from, and runs Java, which copies none. Start it on a copy of a stopped member's directories"
+            )
+        }
         Report::Hole { term } => tracing::warn!(
             term,
             "this node's recording log lacks the term after this one"

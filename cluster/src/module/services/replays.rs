@@ -118,10 +118,11 @@ pub(super) fn read_by(counters: &CountersReader, client_id: i64, streams: &[i32]
     });
     let read = its.map(|(_, counter)| {
         let label = counter.label();
-        let joined = label.rsplit_once(" @").and_then(|(_, at)| at.parse().ok());
-        Some(counter.value()).filter(|position| Some(*position) > joined)
+        let joined: Option<i64> = label.rsplit_once(" @").and_then(|(_, at)| at.parse().ok());
+        Some(counter.value()).filter(|position| joined.is_none_or(|joined| *position > joined))
     });
-    read.min().flatten()
+    // One unknown position makes the least one unknown.
+    read.reduce(|one, other| Some(one?.min(other?)))?
 }
 
 /// Returns each subscriber's (session id, stream id) and position counter.

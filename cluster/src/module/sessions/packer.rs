@@ -83,7 +83,10 @@ impl Packer {
             self.flush(to).map_err(NotTaken::Dropped)?;
         }
         // A log that has room now accepts the pack, however long that becomes.
-        let has_log = |log: &LogPublisher| log.publication().available_window() > Some(0);
+        let has_log = |log: &LogPublisher| {
+            let window = log.publication().available_window();
+            window.is_some_and(|window| window > 0)
+        };
         if !self.requests.is_empty()
             || may_pack && self.has_room(request, to.log) && has_log(to.log)
         {

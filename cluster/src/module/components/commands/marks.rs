@@ -102,7 +102,7 @@ impl Component for Marks {
 
     fn poll(&mut self, needs: &mut ActivationNeeds<'_>) -> Result<usize, ModuleError> {
         let now = *needs.now;
-        if !is_any_wanted(needs) || self.ask_ns > Some(now.mono_ns) {
+        if !is_any_wanted(needs) || self.ask_ns.is_some_and(|ask_ns| ask_ns > now.mono_ns) {
             return Ok(0);
         }
         let begin = || Round::new(needs.own.id, needs.supported(), now);

@@ -130,7 +130,7 @@ impl Component for Commands {
             Event::SnapshotWanted { log_position } => {
                 let newest = needs.recording_log.snapshot().map(|it| it.log_position);
                 self.is_wanted |= needs.election.leads()
-                    && newest < Some(log_position)
+                    && newest.is_none_or(|newest| newest < log_position)
                     && !needs.control.has(Activity::Snapshot)
                     && self.wanted_backoff.is_due(needs.now.mono_ns);
             }

@@ -23,7 +23,7 @@ impl Probes {
     /// Probes each silent voter through each other voter, once per heartbeat interval.
     pub(super) fn send(&mut self, needs: &mut CommitWatchNeeds<'_>) {
         let (election, now_ns) = (needs.election, needs.now.mono_ns);
-        if Some(now_ns) < self.due_ns {
+        if self.due_ns.is_some_and(|due_ns| now_ns < due_ns) {
             return;
         }
         self.due_ns = Some(now_ns + election.settings().leader_heartbeat_interval_ns);
@@ -67,6 +67,7 @@ impl Probes {
     pub(super) fn has_found(&self, id: i32, needs: &CommitWatchNeeds<'_>) -> bool {
         let (election, now_ns) = (needs.election, needs.now.mono_ns);
         let since_ns = now_ns - election.settings().leader_heartbeat_timeout_ns;
-        self.answered_ns.get(&id) >= Some(&since_ns) && !election.is_heard(id, now_ns)
+        let answered_ns = self.answered_ns.get(&id);
+        answered_ns.is_some_and(|at_ns| *at_ns >= since_ns) && !election.is_heard(id, now_ns)
     }
 }

@@ -77,7 +77,7 @@ impl ServiceSampler {
             self.next_scan_ns = now_ns + SCAN_INTERVAL_NS;
             scan(needs)
         });
-        self.has_found |= scanned >= Some(0);
+        self.has_found |= scanned.is_some_and(|position| position >= 0);
         let scanned = scanned.filter(|_| self.has_found);
         let snapshots =
             || progress_of(ServiceStep::Snapshot, needs.aeron.counters(), needs.context);

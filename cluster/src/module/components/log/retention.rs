@@ -91,7 +91,10 @@ impl Component for LogRetention {
 
     fn poll(&mut self, needs: &mut LogRetentionNeeds<'_>) -> Result<usize, ModuleError> {
         // No member can copy a part of the log that cannot be read, so none waits for it.
-        let cures_damage = self.retention.target() >= self.damage_end && self.damage_end.is_some();
+        let cures_damage = match (self.retention.target(), self.damage_end) {
+            (Some(target), Some(damage_end)) => target >= damage_end,
+            (None, _) | (_, None) => false,
+        };
         let awaited = self.awaited_member(needs).filter(|_| !cures_damage);
         self.hold_for(awaited);
         let work = match self.held_for {

@@ -60,7 +60,10 @@ impl Component for StateExchange {
         let differs = needs.member_states.problem_of(own_ns);
         // Messages that have waited for this member make the others seem behind, until the next ones arrive.
         self.differs_ns = differs.map(|_| self.differs_ns.unwrap_or(now_ns));
-        let differs = differs.filter(|_| self.differs_ns <= Some(now_ns - STALL_NS));
+        let has_lasted = self
+            .differs_ns
+            .is_some_and(|since_ns| since_ns <= now_ns - STALL_NS);
+        let differs = differs.filter(|_| has_lasted);
         let problem = needs.cluster_clock.problem(differs);
         self.alarm.show(problem, needs.counters, now_ns);
         Ok(0)

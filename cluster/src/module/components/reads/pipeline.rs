@@ -151,7 +151,10 @@ impl Pipeline {
         let mut work = 0;
         while let Some(Batch { head, entries, .. }) = self.ready.front() {
             let needed = QUERY_HEAD + entries.len() + CONTROL_RESERVE;
-            if control.available_window() < Some(needed as i64) {
+            if control
+                .available_window()
+                .is_none_or(|window| window < needed as i64)
+            {
                 break;
             }
             let head = Query { entries, ..*head }.head();

@@ -234,7 +234,8 @@ impl Component for Repair {
         let is_blocked = lacks_state
             || damage_end.is_some_and(|end| end > needs.log.applied())
                 && !needs.election.is_closed();
-        let needed = damage_end.max(lacks_state.then_some(needs.election.common().log_start));
+        let log_start = lacks_state.then_some(needs.election.common().log_start);
+        let needed = damage_end.into_iter().chain(log_start).max();
         let is_restored = self.snapshot.poll(needed, is_blocked, needs)?;
         // Under a leader, the member may learn that the damaged range was never committed.
         let follows =

@@ -136,7 +136,8 @@ impl SnapshotRepair {
             self.drop_replaced(&sets, needs);
         }
         let lost = self.losses.iter().max().copied().filter(|_| !is_blocked);
-        let Some(position) = needed.filter(|_| needed > newest).max(lost) else {
+        let uncovered = needed.filter(|needed| newest.is_none_or(|newest| *needed > newest));
+        let Some(position) = uncovered.into_iter().chain(lost).max() else {
             (self.needed_ns, self.copies) = Default::default();
             return Ok(is_blocked);
         };

@@ -79,8 +79,8 @@ impl KnownBackups {
             .is_some_and(|it| it.state.id() == state.id());
         let wait_ns = if is_known { STORE_INTERVAL_NS } else { 0 };
         self.store_ns = self.store_ns.min(now_ns.saturating_add(wait_ns));
-        let lagging =
-            before.filter(|it| is_known && state.position() < Some(it.state.commit_position));
+        let lacks = |committed| state.position().is_none_or(|position| position < committed);
+        let lagging = before.filter(|it| is_known && lacks(it.state.commit_position));
         self.all.push(Backup {
             host: host.to_owned(),
             state,

@@ -27,7 +27,7 @@ impl Departures {
         now_ns: i64,
         timeout_ns: i64,
     ) {
-        if self.next_visit_ns > Some(now_ns) || !callers.gone.is_empty() {
+        if self.next_visit_ns.is_some_and(|due_ns| due_ns > now_ns) || !callers.gone.is_empty() {
             return;
         }
         self.next_visit_ns = Some(now_ns.saturating_add(timeout_ns / VISITS));

@@ -95,8 +95,10 @@ impl Replies {
             let Some(session) = open.get(id).filter(|session| session.is_open()) else {
                 return false;
             };
-            let mut is_read =
-                || *read.get_or_insert_with(&services_position) >= Some(reply.position);
+            let mut is_read = || {
+                let position = *read.get_or_insert_with(&services_position);
+                position.is_some_and(|position| position >= reply.position)
+            };
             if !reply.is_sent && (reply.wait != Wait::BeforeBound || is_read()) {
                 reply.is_sent = session.egress.send(&reply.bound);
                 work += usize::from(reply.is_sent);

@@ -182,6 +182,7 @@ impl Upkeep {
     /// Visits the next slice of the sessions that may have timed out. Returns whether the slice was
     /// full.
     fn time_out(&mut self, open: &mut OpenSessions, now_ns: i64, timeout_ns: i64) -> bool {
+        let is_held = self.held_until_ns.is_some_and(|until_ns| now_ns < until_ns);
         let is_silent = |since_ns| is_over(Some(since_ns), now_ns, timeout_ns);
         for _ in 0..SLICE {
             let next = self.silent_since.peek().map(|next| next.0);
@@ -191,7 +192,7 @@ impl Upkeep {
             self.silent_since.pop();
             match open.get_mut(id).filter(|session| session.is_open()) {
                 // After an election, its first message may wait in any image.
-                Some(session) if session.is_claimable() && Some(now_ns) < self.held_until_ns => {
+                Some(session) if session.is_claimable() && is_held => {
                     session.heard_ns = now_ns;
                     self.silent_since.push(Reverse((now_ns, id)));
                 }

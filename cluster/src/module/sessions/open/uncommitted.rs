@@ -39,11 +39,11 @@ impl Uncommitted {
         while self.closed.front().is_some_and(|(at, _)| *at <= position) {
             self.closed.pop_front();
         }
-        let mut next = None;
+        let mut next: Option<i64> = None;
         while let Some((at, id)) = self.next_ids.front()
             && *at <= position
         {
-            next = next.max(Some(*id));
+            next = Some(next.map_or(*id, |next| next.max(*id)));
             self.next_ids.pop_front();
         }
         next

@@ -107,15 +107,18 @@ pub(super) fn decide(facts: &Facts, mut memory: Memory) -> (Option<(Action, Stal
     let backs_off = !matches!(stall, Stall::Archive(_));
     let longer = (memory.longer_wait).filter(|(_, until_ns)| backs_off && now_ns < *until_ns);
     let wait_ns = longer.map_or(half_ns, |(wait_ns, _)| wait_ns);
-    let follows_resignation =
-        facts.resignation_ns > Some(since_ns - REPEAT_WAITS * AFTER_RESIGNATION_NS);
+    let follows_resignation = facts
+        .resignation_ns
+        .is_some_and(|at_ns| at_ns > since_ns - REPEAT_WAITS * AFTER_RESIGNATION_NS);
     let needed_ns = match stall {
         Stall::Commit(_) if follows_resignation => wait_ns.saturating_add(AFTER_RESIGNATION_NS),
         // Snapshots differ in length, and an election would abandon this one.
         _ if facts.is_taking_snapshot => wait_ns.max(facts.applying_ns / 2),
         _ => wait_ns,
     };
-    let follows_snapshot = facts.snapshot_ns >= Some(since_ns - half_ns);
+    let follows_snapshot = facts
+        .snapshot_ns
+        .is_some_and(|at_ns| at_ns >= since_ns - half_ns);
     let oldest_ns = 2 * half_ns + i64::from(follows_snapshot) * SNAPSHOT_GRACE_NS;
     let action = match stall {
         _ if now_ns - since_ns < needed_ns || facts.is_transferring => return (None, memory),
@@ -134,7 +137,7 @@ pub(super) fn decide(facts: &Facts, mut memory: Memory) -> (Option<(Action, Stal
 
 impl Facts {
     fn would_others_avoid(&self, stall: Stall) -> bool {
-        let one_keeps_up = |to| self.count(|it| it.keeps_up_to >= Some(to)) > 0;
+        let one_keeps_up = |to| self.count(|it| it.keeps_up(to)) > 0;
         match stall {
             // This member still votes and records, so one successor is enough.
             Stall::Service(to) => one_keeps_up(to),
@@ -147,7 +150,7 @@ impl Facts {
                     || self.are_starved_below(to)
             }
             Stall::Start(to) => {
-                one_keeps_up(to) && self.is_quorum(|it| it.keeps_up_to >= Some(to) || it.is_found)
+                one_keeps_up(to) && self.is_quorum(|it| it.keeps_up(to) || it.is_found)
                     || self.append > to && self.are_cut_off_at(to)
                     || self.are_starved_below(to)
             }
@@ -186,6 +189,11 @@ impl Voter {
     }
 
     fn reaches(&self, position: i64) -> bool {
-        !self.is_late && self.reported >= Some(position)
+        !self.is_late && self.reported.is_some_and(|reported| reported >= position)
+    }
+
+    /// Returns whether the voter keeps up, and has the log up to `position`.
+    fn keeps_up(&self, position: i64) -> bool {
+        self.keeps_up_to.is_some_and(|to| to >= position)
     }
 }
