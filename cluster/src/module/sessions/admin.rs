@@ -38,7 +38,7 @@ impl AdminRequests {
             return;
         };
         let request_type = request.request_type.map(|kind| kind as i32);
-        let principal = &session.encoded_principal;
+        let principal = session.encoded_principal();
         let is_authorised =
             authentication.is_authorised(AdminRequest::TEMPLATE_ID, request_type, principal);
         let what = match request.request_type {
@@ -87,7 +87,7 @@ impl SnapshotRequest {
         message: &str,
     ) {
         if let Some(session) = open.get(self.cluster_session_id) {
-            session.egress.send(&AdminResponse {
+            session.egress().send(&AdminResponse {
                 cluster_session_id: self.cluster_session_id,
                 correlation_id: self.correlation_id,
                 request_type,

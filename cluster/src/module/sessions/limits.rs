@@ -67,13 +67,13 @@ impl Places<'_> {
             callers,
             ..
         } = self.0;
-        let open = open.iter().filter(|it| is_own(&it.response));
+        let open = open.iter().filter(|it| is_own(it.response()));
         match self.1 {
             Limited::Sessions => {
                 open.count() + connecting.iter().filter(|it| is_own(&it.response)).count()
             }
             Limited::Callers => open
-                .filter(|it| callers.table.caller_of(it.id).is_some())
+                .filter(|it| callers.table.caller_of(it.id()).is_some())
                 .count(),
         }
     }

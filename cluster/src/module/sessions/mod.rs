@@ -14,6 +14,7 @@
 //!
 //! | File | Part |
 //! |---|---|
+//! | `session/` | One session, and the ingress image that it belongs to |
 //! | `open/` | The sessions whose open event is in the log, and the leader's timeouts and closes |
 //! | `ingress/` | The ingress subscriptions, and the sessions and connect requests of each ingress image |
 //! | `pending/` | Connect requests, their authentication and their session ids |
@@ -42,7 +43,7 @@ mod packer;
 mod pending;
 mod queries;
 mod requests;
-mod resumption;
+
 mod session;
 mod table;
 mod transfer;

@@ -45,8 +45,7 @@ impl Appending<'_> {
         if let Some(table) = &mut self.table {
             table.on_appended(start..end, Change::Messages(self.id, count as i64));
         }
-        self.session.time_of_last_activity = self.timestamp;
-        self.session.last_message_end = end;
+        self.session.on_appended(self.timestamp, end);
     }
 }
 
@@ -73,7 +72,7 @@ impl Packer {
     ) -> Result<(), NotTaken> {
         let end = to.log.position() + self.requests.bytes().len() as i64;
         let previous = match self.requests.is_empty() {
-            true => to.session.last_message_end,
+            true => to.session.last_message_end(),
             false => end,
         };
         if !to.log.allowance.admits(end, to.log.messages, previous) {

@@ -10,7 +10,7 @@ use taranis_transport::{
 };
 
 use super::{
-    egress::{Egress, Progress},
+    egress::Progress,
     messenger::Messenger,
     open::OpenSessions,
     session::{ClusterSession, IngressPosition},
@@ -77,18 +77,18 @@ impl Intake {
         time: Time,
     ) -> Action {
         let head = Query {
-            cluster_session_id: session.id,
+            cluster_session_id: session.id(),
             first_id: 0,
-            log_position: session.opened_log_position,
+            log_position: session.opened_log_position(),
             service_id: 0,
             is_linearizable: true,
             is_plain: true,
             entries: &[],
         };
         let action = self.accept(head, time, |entries| push_query(entries, query));
-        session.heard_ns = time.mono_ns;
+        session.on_heard(time.mono_ns);
         if action == Action::Continue {
-            session.taken = taken;
+            session.on_taken(taken);
         }
         action
     }
@@ -114,9 +114,9 @@ impl Intake {
                 if !session.may_ask(image, is_leader) {
                     return Action::Continue;
                 }
-                session.heard_ns = time.mono_ns;
+                session.on_heard(time.mono_ns);
                 // The service must know the session in order to answer it.
-                head.log_position = head.log_position.max(session.opened_log_position);
+                head.log_position = head.log_position.max(session.opened_log_position());
                 return self.accept(head, time, fill);
             }
             None if !is_leader && self.early.len() < EARLY_MAX => {
@@ -133,11 +133,12 @@ impl Intake {
     pub(super) fn review_early(&mut self, open: &OpenSessions, now_ns: i64) {
         while let Some((mut batch, origin)) = self.early.pop_front() {
             if let Some(session) = open.get(batch.head.cluster_session_id) {
-                if !origin.may_act_for(&session.response.channel) {
+                if !origin.may_act_for(&session.response().channel) {
                     self.give_back(batch);
                     continue;
                 }
-                batch.head.log_position = batch.head.log_position.max(session.opened_log_position);
+                batch.head.log_position =
+                    batch.head.log_position.max(session.opened_log_position());
                 self.arrived.push_back(batch);
             } else if now_ns - batch.arrived_ns >= EARLY_NS {
                 self.give_back(batch);
@@ -191,14 +192,14 @@ pub(super) fn refuse(
     let Some(session) = open.get_mut(id) else {
         return;
     };
-    if session.egress.is_absent() && !messenger.leads() {
-        session.egress = Egress::for_one_answer();
+    if !messenger.leads() {
+        session.connect_for_one_answer();
     }
-    if messenger.poll(&mut session.egress, &session.response, id) == Progress::Awaited {
+    if session.poll_egress(messenger) == Progress::Awaited {
         return;
     }
     if batch.head.is_plain {
-        messenger.send_event(&session.egress, id, -1, EventCode::Error, detail);
+        messenger.send_event(session.egress(), id, -1, EventCode::Error, detail);
         return;
     }
     let mut entry = Vec::new();
@@ -206,7 +207,7 @@ pub(super) fn refuse(
     let (mut first_id, mut left) = (batch.head.first_id, Entries(&batch.entries).count());
     while left > 0 {
         let count = left.min(REFUSALS_LENGTH.div_ceil(entry.len()));
-        session.egress.send(&Answer {
+        session.egress().send(&Answer {
             cluster_session_id: id,
             first_id,
             log_position: 0,

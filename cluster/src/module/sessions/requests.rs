@@ -177,8 +177,8 @@ impl Sessions {
                     self.open
                         .of_sender(sign.cluster_session_id, image, &mut self.messenger)
                 {
-                    session.heard_ns = time.mono_ns;
-                    session.taken = taken;
+                    session.on_heard(time.mono_ns);
+                    session.on_taken(taken);
                 }
             }
             IngressMessage::SessionCloseRequest(request)
@@ -187,7 +187,7 @@ impl Sessions {
                 let id = request.cluster_session_id;
                 if let Some(session) = self.open.of_sender(id, image, &mut self.messenger) {
                     self.upkeep.close(session, CloseReason::ClientAction);
-                    session.egress.disconnect();
+                    session.disconnect();
                     self.callers.on_client_close(id);
                     let (open, messenger) = (&mut self.open, &mut self.messenger);
                     self.upkeep.append_close(id, open, messenger, log, time);
@@ -300,7 +300,7 @@ impl Sessions {
         let Some(session) = self.open.of_sender(id, image, &mut self.messenger) else {
             return Action::Continue;
         };
-        if session.is_for_queries {
+        if session.is_for_queries() {
             let query = requests.next().unwrap_or_default();
             return self.queries.on_plain(session, query, taken, time);
         }
@@ -332,7 +332,8 @@ impl Sessions {
                 return self.on_not_taken(why, id, request.len(), taken, time);
             }
         }
-        (to.session.heard_ns, to.session.taken) = (time.mono_ns, taken);
+        to.session.on_heard(time.mono_ns);
+        to.session.on_taken(taken);
         Action::Continue
     }
 
@@ -355,11 +356,11 @@ impl Sessions {
         let Some(session) = self.open.get_mut(id) else {
             return Action::Continue;
         };
-        session.heard_ns = time.mono_ns;
+        session.on_heard(time.mono_ns);
         match why {
             NotTaken::Throttled => {}
             NotTaken::Refused(NotAppended::Refused(refused @ Refused::MessageTooLong { .. })) => {
-                session.taken = taken;
+                session.on_taken(taken);
                 self.messenger.report(SessionFault::Message { id, refused });
                 return Action::Continue;
             }
@@ -381,7 +382,7 @@ impl Sessions {
         let session = self.open.get(id);
         session.is_some_and(|it| {
             self.messenger
-                .send_event(&it.egress, id, -1, EventCode::Error, &detail)
+                .send_event(it.egress(), id, -1, EventCode::Error, &detail)
         })
     }
 
@@ -393,7 +394,7 @@ impl Sessions {
         }
         let mut is_known = self.connecting.contains(correlation_id, image);
         self.open.for_each_of_image(image, |session| {
-            if session.correlation_id == correlation_id {
+            if session.correlation_id() == correlation_id {
                 self.upkeep.confirm_again(session);
                 is_known = true;
             }

@@ -17,7 +17,7 @@ use super::{
     packer::Packer,
     pending::{ConnectRequests, admission::Authentication, ids::SessionIds},
     queries::Intake,
-    session::{ClusterSession, IngressPosition, SessionState},
+    session::{ClusterSession, SessionState},
     transfer::Handover,
 };
 use crate::{
@@ -174,7 +174,7 @@ impl Sessions {
     /// Applies a session open event from the log. `position` is the log position after the event.
     pub(super) fn on_session_open(&mut self, event: &SessionOpenEvent<'_>, position: i64) {
         let session = ClusterSession::opened(event, position);
-        self.ids.on_committed(session.id.saturating_add(1));
+        self.ids.on_committed(session.id().saturating_add(1));
         self.upkeep.watch(&session);
         self.open.insert(session);
     }
@@ -188,7 +188,7 @@ impl Sessions {
     /// messages, which have negative ids, are ignored.
     pub(super) fn on_session_messages(&mut self, id: i64, timestamp: i64, count: usize) {
         if let Some(session) = self.open.get_mut(id) {
-            session.time_of_last_activity = timestamp;
+            session.on_logged(timestamp);
         }
         (self.callers.table).apply(&Change::Messages(id, count as i64));
     }
@@ -220,31 +220,30 @@ impl Sessions {
     /// Extends all session timeouts by the time since `since_ns`, in which the ingress was not
     /// polled.
     pub(super) fn extend_timeouts(&mut self, since_ns: i64, now_ns: i64) {
-        self.open.for_each_mut(|session| {
-            session.heard_ns = now_ns.min(session.heard_ns + (now_ns - since_ns));
-        });
+        self.open
+            .for_each_mut(|session| session.extend_timeout(now_ns - since_ns, now_ns));
     }
 
     /// Returns the snapshot records of all sessions, ordered by id. Only a close by a service is
     /// stored, because the other close reasons are known only to the leader.
     pub(crate) fn snapshot(&self) -> impl Iterator<Item = snapshot::ClusterSession<'_>> {
         let mut sessions: Vec<&ClusterSession> = self.open.iter().collect();
-        sessions.sort_unstable_by_key(|session| session.id);
+        sessions.sort_unstable_by_key(|session| session.id());
         sessions
             .into_iter()
             .map(|session| snapshot::ClusterSession {
-                cluster_session_id: session.id,
-                correlation_id: session.correlation_id,
-                opened_log_position: session.opened_log_position,
+                cluster_session_id: session.id(),
+                correlation_id: session.correlation_id(),
+                opened_log_position: session.opened_log_position(),
                 time_of_last_activity: -1,
-                close_reason: match session.state {
+                close_reason: match session.state() {
                     SessionState::Closing(CloseReason::ServiceAction) => {
                         Some(CloseReason::ServiceAction)
                     }
                     SessionState::Open | SessionState::Closing(_) => None,
                 },
-                response_stream_id: session.response.stream_id,
-                response_channel: &session.response.channel,
+                response_stream_id: session.response().stream_id,
+                response_channel: &session.response().channel,
             })
     }
 
@@ -313,13 +312,8 @@ impl Sessions {
                 return;
             }
             session.connect(self.messenger.aeron(), cluster_id);
-            let has_token = resumption::is_marked(session.correlation_id);
-            session.resume_token = has_token.then(|| self.ids.draw_token()).flatten();
-            session.taken = IngressPosition::default();
-            session.heard_ns = time.mono_ns;
-            session.last_message_end = 0;
-            // As in Aeron, `OK` is sent first unless this member knows that the client has had it.
-            session.unsent.new_leader = true;
+            let has_token = resumption::is_marked(session.correlation_id());
+            session.resume(has_token.then(|| self.ids.draw_token()).flatten(), time);
         });
         self.upkeep.lead(&self.open);
     }

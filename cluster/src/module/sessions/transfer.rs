@@ -60,7 +60,7 @@ impl Handover {
     /// retried: a client that misses it merely gives up sooner on the final `HandingOver` message.
     pub(super) fn announce(open: &OpenSessions, leadership_term_id: i64) {
         for session in open.iter().filter(|session| session.is_open()) {
-            session.egress.send(&HandingOver {
+            session.egress().send(&HandingOver {
                 ingress_position: None,
                 ..handover_message(session, leadership_term_id)
             });
@@ -79,14 +79,14 @@ impl Handover {
         open.for_each_mut(|session| {
             let word = handover_message(session, leadership_term_id);
             let pending = are_answers_pending.then_some(AnswersPending {
-                cluster_session_id: session.id,
+                cluster_session_id: session.id(),
                 leadership_term_id,
-                ingress_position: session.taken.position,
+                ingress_position: session.taken().position,
             });
-            if session.is_open() && !send_last(&session.egress, pending.as_ref(), &word) {
+            if session.is_open() && !send_last(session.egress(), pending.as_ref(), &word) {
                 self.notices.push(HandoverNotice {
-                    egress: std::mem::take(&mut session.egress),
-                    response: session.response.clone(),
+                    egress: session.take_egress(),
+                    response: session.response().clone(),
                     pending,
                     word,
                     since_ns: now_ns,
@@ -124,7 +124,7 @@ impl Handover {
         open.for_each_mut(|session| {
             if session.is_open() {
                 session.connect(messenger.aeron(), messenger.settings().cluster_id);
-                uninvited.push(session.id);
+                uninvited.push(session.id());
             }
         });
         self.ahead = Some(LeaderPreparation {
@@ -144,10 +144,10 @@ impl Handover {
             let Some(session) = open.get_mut(*id) else {
                 return false;
             };
-            match session.egress.poll(messenger, &session.response, *id) {
+            match session.try_poll_egress(messenger) {
                 Ok(Progress::Connected) => ahead.registration_id.is_some_and(|it| {
                     let word = invitation(*id, None, it, messenger.settings().member_id);
-                    !session.egress.send(&word)
+                    !session.egress().send(&word)
                 }),
                 Ok(Progress::Awaited | Progress::Added | Progress::NotConnected) => true,
                 // Give up for now. Once this member leads, it adds the publication again and
@@ -164,8 +164,8 @@ impl Handover {
             let term = Some(messenger.leadership_term_id());
             let member_id = messenger.settings().member_id;
             session
-                .egress
-                .send(&invitation(session.id, term, it, member_id));
+                .egress()
+                .send(&invitation(session.id(), term, it, member_id));
         }
     }
 
@@ -173,7 +173,7 @@ impl Handover {
     /// leader.
     pub(super) fn stand_down(&mut self, open: &mut OpenSessions, messenger: &Messenger) {
         if self.ahead.take().is_some() && !messenger.leads() {
-            open.for_each_mut(|session| session.egress.disconnect());
+            open.for_each_mut(ClusterSession::disconnect);
         }
     }
 }
@@ -185,10 +185,10 @@ fn send_last(egress: &Egress, pending: Option<&AnswersPending>, word: &HandingOv
 
 fn handover_message(session: &ClusterSession, leadership_term_id: i64) -> HandingOver {
     HandingOver {
-        cluster_session_id: session.id,
+        cluster_session_id: session.id(),
         leadership_term_id,
-        ingress_position: Some(session.taken.position),
-        ingress_session_id: session.taken.session_id,
+        ingress_position: Some(session.taken().position),
+        ingress_session_id: session.taken().session_id,
     }
 }
 

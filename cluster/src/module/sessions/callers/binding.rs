@@ -150,11 +150,11 @@ impl Binder {
         else {
             return true;
         };
-        let has_room = Places(sessions, Limited::Callers).has_room(&session.response);
+        let has_room = Places(sessions, Limited::Callers).has_room(session.response());
         let (callers, ids) = (&sessions.callers, &mut sessions.ids);
         let mut half = || ids.draw_token().unwrap_or_default();
         let settings = sessions.messenger.settings();
-        let (principal, has_others) = (&session.encoded_principal, settings.service_count > 1);
+        let (principal, has_others) = (session.encoded_principal(), settings.service_count > 1);
         let judged = match settings.rules {
             Rules::Strict => callers
                 .table
@@ -255,7 +255,7 @@ fn close(id: i64, sessions: &mut Sessions, log: &mut LogPublisher, time: Time) -
     let Some(session) = sessions.open.get_mut(id) else {
         return true;
     };
-    let reason = match session.state {
+    let reason = match session.state() {
         SessionState::Open => CloseReason::ClientAction,
         SessionState::Closing(reason) => reason,
     };

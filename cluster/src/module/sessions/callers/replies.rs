@@ -100,14 +100,14 @@ impl Replies {
                 position.is_some_and(|position| position >= reply.position)
             };
             if !reply.is_sent && (reply.wait != Wait::BeforeBound || is_read()) {
-                reply.is_sent = session.egress.send(&reply.bound);
+                reply.is_sent = session.egress().send(&reply.bound);
                 work += usize::from(reply.is_sent);
             }
             if !reply.is_sent || reply.wait != Wait::BeforeEnd {
                 return !reply.is_sent;
             }
             let is_ended = is_read()
-                && session.egress.send(&Repeated {
+                && session.egress().send(&Repeated {
                     cluster_session_id: id,
                     attempt: reply.bound.attempt,
                     kind: AnswerKind::End,

@@ -99,27 +99,27 @@ impl Upkeep {
             return;
         }
         if !session.is_open() {
-            return self.closing.push_back(session.id);
+            return self.closing.push_back(session.id());
         }
         self.silent_since
-            .push(Reverse((session.heard_ns, session.id)));
-        if session.unsent != UnsentEvents::default() {
-            self.untold.push_back(session.id);
+            .push(Reverse((session.heard_ns(), session.id())));
+        if session.unsent() != UnsentEvents::default() {
+            self.untold.push_back(session.id());
         }
     }
 
     /// Tells the client of an open session once more that the session is open.
     pub(crate) fn confirm_again(&mut self, session: &mut ClusterSession) {
-        if session.unsent == UnsentEvents::default() {
-            self.untold.push_back(session.id);
+        if session.unsent() == UnsentEvents::default() {
+            self.untold.push_back(session.id());
         }
-        session.unsent.open = true;
+        session.confirm_again();
     }
 
     /// Marks a session as closing. A leader appends its close event in a later check at the latest.
     pub(crate) fn close(&mut self, session: &mut ClusterSession, reason: CloseReason) {
         if self.is_leading && session.is_open() {
-            self.closing.push_back(session.id);
+            self.closing.push_back(session.id());
         }
         session.close(reason);
     }
@@ -137,18 +137,19 @@ impl Upkeep {
     ) {
         let hold_ns = timeout_ns / HOLD_DIVISOR;
         self.held_until_ns = Some(now_ns.saturating_add(hold_ns));
-        let unaccounted_ns = |session: &ClusterSession| now_ns.saturating_sub(session.held_ns);
-        let sender = open.get(id).filter(|it| unaccounted_ns(it) >= hold_ns / 2);
-        let Some(image) = sender.and_then(|it| it.ingress_image) else {
+
+        let sender = open
+            .get(id)
+            .filter(|it| it.since_held_ns(now_ns) >= hold_ns / 2);
+        let Some(image) = sender.and_then(ClusterSession::ingress_image) else {
             return;
         };
         open.for_each_of_image(image, |session| {
             // The sender's own silence counts if it is the cause. Otherwise the caller has heard it.
-            if session.id != id {
-                session.heard_ns =
-                    now_ns.min(session.heard_ns + unaccounted_ns(session).min(hold_ns));
+            if session.id() != id {
+                session.extend_timeout(session.since_held_ns(now_ns).min(hold_ns), now_ns);
             }
-            session.held_ns = now_ns;
+            session.on_held(now_ns);
         });
     }
 
@@ -193,13 +194,13 @@ impl Upkeep {
             match open.get_mut(id).filter(|session| session.is_open()) {
                 // After an election, its first message may wait in any image.
                 Some(session) if session.is_claimable() && is_held => {
-                    session.heard_ns = now_ns;
+                    session.on_heard(now_ns);
                     self.silent_since.push(Reverse((now_ns, id)));
                 }
-                Some(session) if is_silent(session.heard_ns) => {
+                Some(session) if is_silent(session.heard_ns()) => {
                     self.close(session, CloseReason::Timeout);
                 }
-                Some(session) => self.silent_since.push(Reverse((session.heard_ns, id))),
+                Some(session) => self.silent_since.push(Reverse((session.heard_ns(), id))),
                 None => {}
             }
         }
@@ -219,7 +220,7 @@ impl Upkeep {
         let Some(session) = open.get(id) else {
             return false;
         };
-        let SessionState::Closing(reason) = session.state else {
+        let SessionState::Closing(reason) = session.state() else {
             return false;
         };
         let position = match log.append_session_close(id, time.timestamp, reason) {
@@ -238,9 +239,9 @@ impl Upkeep {
             self.count_timeout();
         }
         messenger.send_event(
-            &session.egress,
+            session.egress(),
             id,
-            session.correlation_id,
+            session.correlation_id(),
             EventCode::Closed,
             detail,
         );
@@ -266,13 +267,13 @@ impl Upkeep {
             let Some(session) = session.filter(|session| session.is_open()) else {
                 continue;
             };
-            if session.opened_log_position <= committed {
+            if session.opened_log_position() <= committed {
                 // There are up to two: the open event, then the new-leader event.
                 let twice = (0..2).filter(|_| send_next_event(session, messenger, handover));
                 sent += twice.count();
             }
-            if session.unsent != UnsentEvents::default() {
-                self.untold.push_back(session.id);
+            if session.unsent() != UnsentEvents::default() {
+                self.untold.push_back(session.id());
             }
         }
         sent
@@ -285,27 +286,30 @@ fn send_next_event(
     messenger: &mut Messenger,
     handover: &Handover,
 ) -> bool {
-    let id = session.id;
-    if session.unsent == UnsentEvents::default()
-        || messenger.poll(&mut session.egress, &session.response, id) != Progress::Connected
+    let id = session.id();
+    if session.unsent() == UnsentEvents::default()
+        || session.poll_egress(messenger) != Progress::Connected
     {
         return false;
     }
-    if session.unsent.open {
-        session.unsent.open = !messenger.send_event(
-            &session.egress,
+    if session.unsent().open {
+        let is_sent = messenger.send_event(
+            session.egress(),
             id,
-            session.correlation_id,
+            session.correlation_id(),
             EventCode::Ok,
             "",
         );
-        return !session.unsent.open;
+        if is_sent {
+            session.on_open_sent();
+        }
+        return is_sent;
     }
     handover.confirm_invitation(session, messenger);
     let (leadership_term_id, settings) = (messenger.leadership_term_id(), messenger.settings());
     let is_sent = session.send_token(messenger)
         && messenger.send_named(
-            &session.egress,
+            session.egress(),
             &NewLeaderEvent {
                 leadership_term_id,
                 cluster_session_id: id,
@@ -313,6 +317,8 @@ fn send_next_event(
                 ingress_endpoints: messenger.ingress_endpoints(),
             },
         );
-    session.unsent.new_leader = !is_sent;
+    if is_sent {
+        session.on_new_leader_sent();
+    }
     is_sent
 }

@@ -58,20 +58,20 @@ impl OpenSessions {
     /// Returns whether a session from the log before `position` is open, or its close is not committed.
     pub(super) fn has_opened_before(&self, position: i64) -> bool {
         let mut all = self.iter().chain(self.uncommitted.closed_sessions());
-        all.any(|session| session.opened_log_position <= position)
+        all.any(|session| session.opened_log_position() <= position)
     }
 
     /// Adds a session whose open event is committed.
     pub(super) fn insert(&mut self, session: ClusterSession) {
-        self.by_image.add(session.ingress_image, session.id);
-        self.by_id.insert(session.id, session);
+        self.by_image.add(session.ingress_image(), session.id());
+        self.by_id.insert(session.id(), session);
         // Each session can be claimed once after an election.
         self.by_image.reserve(self.by_id.len());
     }
 
     pub(super) fn remove(&mut self, id: i64) -> Option<ClusterSession> {
         let session = self.by_id.remove(id)?;
-        self.by_image.remove(session.ingress_image, id);
+        self.by_image.remove(session.ingress_image(), id);
         Some(session)
     }
 
@@ -91,7 +91,7 @@ impl OpenSessions {
     /// Releases all sessions from their images, because clients open new ones for a new leader.
     pub(super) fn unbind_all(&mut self) {
         self.by_image.clear();
-        self.for_each_mut(|session| session.ingress_image = None);
+        self.for_each_mut(ClusterSession::unbind);
     }
 
     /// See [`ClusterSession::on_token`].
@@ -99,17 +99,17 @@ impl OpenSessions {
         let Some(session) = self.by_id.get_mut(message.cluster_session_id) else {
             return;
         };
-        let was_unbound = session.ingress_image.is_none();
+        let was_unbound = session.ingress_image().is_none();
         session.on_token(message, image, messenger);
         if was_unbound {
-            self.by_image.add(session.ingress_image, session.id);
+            self.by_image.add(session.ingress_image(), session.id());
         }
     }
 
     /// Adds a session whose open event this leader has appended.
     pub(super) fn on_open_appended(&mut self, session: ClusterSession) {
         self.uncommitted
-            .opened(session.opened_log_position, session.id);
+            .opened(session.opened_log_position(), session.id());
         self.insert(session);
     }
 
@@ -132,15 +132,14 @@ impl OpenSessions {
     ) -> Option<&mut ClusterSession> {
         let session = self.by_id.get_mut(id).filter(|session| session.is_open())?;
         let sender = image.correlation_id();
-        if session.is_claimable() && origin_of(image).may_act_for(&session.response.channel) {
-            session.ingress_image = Some(sender);
+        if session.is_claimable() && origin_of(image).may_act_for(&session.response().channel) {
+            session.claim(sender);
             self.by_image.add(Some(sender), id);
         }
-        if session.ingress_image == Some(sender) {
+        if session.ingress_image() == Some(sender) {
             return Some(session);
         }
-        if !session.has_foreign_sender && messenger.has_room_for_fault() {
-            session.has_foreign_sender = true;
+        if messenger.has_room_for_fault() && session.on_foreign_sender() {
             let sender = image.source_identity().to_owned();
             messenger.report(SessionFault::Foreign { id, sender });
         }
@@ -157,7 +156,7 @@ impl OpenSessions {
     /// entries in log order.
     pub(super) fn check_invariants(&self) {
         for session in self.iter().take(CHECKED_SESSIONS) {
-            let (id, image) = (session.id, session.ingress_image);
+            let (id, image) = (session.id(), session.ingress_image());
             assert!(
                 image.is_none_or(|image| self.by_image.contains(image, id)),
                 "session {id} is not indexed by its image {image:?}"
@@ -179,18 +178,18 @@ impl OpenSessions {
         messenger: &Messenger,
     ) -> Option<i64> {
         self.by_id.retain(|id, session| {
-            if session.opened_log_position > log_position {
+            if session.opened_log_position() > log_position {
                 messenger.send_event(
-                    &session.egress,
+                    session.egress(),
                     id,
-                    session.correlation_id,
+                    session.correlation_id(),
                     EventCode::Closed,
                     "election",
                 );
                 return false;
             }
             if !keeps_egress {
-                session.egress.disconnect();
+                session.disconnect();
             }
             true
         });

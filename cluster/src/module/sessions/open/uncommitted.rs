@@ -15,8 +15,8 @@ pub(crate) struct Uncommitted {
 
 impl Uncommitted {
     pub(crate) fn closed(&mut self, position: i64, mut session: ClusterSession) {
-        session.egress.disconnect();
-        session.ingress_image = None;
+        session.disconnect();
+        session.unbind();
         self.closed.push_back((position, session));
     }
 
@@ -58,7 +58,7 @@ impl Uncommitted {
         let next = self.sweep(position);
         self.next_ids.clear();
         let closed = self.closed.drain(..).map(|(_, session)| session);
-        let restored = closed.filter(|session| session.opened_log_position <= position);
+        let restored = closed.filter(|session| session.opened_log_position() <= position);
         (next, restored.collect())
     }
 }

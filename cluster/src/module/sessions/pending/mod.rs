@@ -235,12 +235,12 @@ impl ConnectRequest {
                 return false;
             }
         };
-        let session = ClusterSession {
-            egress: mem::take(&mut self.egress),
-            heard_ns: time.mono_ns,
-            ingress_image: self.ingress_image,
-            ..ClusterSession::opened(&event, position)
-        };
+        let egress = mem::take(&mut self.egress);
+        let session = ClusterSession::opened(&event, position).accepted(
+            egress,
+            self.ingress_image,
+            time.mono_ns,
+        );
         parts.upkeep.watch(&session);
         parts.open.on_open_appended(session);
         true

@@ -120,7 +120,7 @@ fn an_authenticated_client_gets_a_session_with_its_principal_in_the_log() {
         "{events:?}"
     );
     let session = world.sessions.open.get(1).unwrap();
-    assert_eq!(*session.encoded_principal, *b"ann");
+    assert_eq!(*session.encoded_principal(), *b"ann");
 }
 
 #[test]

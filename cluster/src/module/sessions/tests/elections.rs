@@ -42,10 +42,10 @@ fn the_table_follows_the_log() {
     assert_eq!(sessions.len(), 1);
     let session = sessions.open.get(4).unwrap();
     assert_eq!(
-        (session.opened_log_position, session.correlation_id),
+        (session.opened_log_position(), session.correlation_id()),
         (512, 74)
     );
-    assert_eq!(session.time_of_last_activity, 5_000);
+    assert_eq!(session.time_of_last_activity(), 5_000);
     assert_eq!(
         (sessions.ids.next(), sessions.next_committed_session_id()),
         (5, 5)
@@ -63,7 +63,7 @@ fn a_new_leader_sends_ok_and_a_new_leader_event_to_all_open_sessions() {
     let heard = world.until("both events", |world| {
         world.lead();
         world.turn();
-        let unsent = world.sessions.open.get(1).unwrap().unsent;
+        let unsent = world.sessions.open.get(1).unwrap().unsent();
         (!unsent.open && !unsent.new_leader).then(|| world.heard())
     });
     assert_eq!(heard.len(), 2, "{heard:?}");
@@ -90,7 +90,7 @@ fn after_a_restart_of_the_whole_cluster_only_silent_clients_time_out() {
     world.commit(512);
     world.until("the client knows the term", |world| {
         world.lead();
-        (!world.sessions.open.get(2).unwrap().unsent.new_leader).then_some(())
+        (!world.sessions.open.get(2).unwrap().unsent().new_leader).then_some(())
     });
     world.pass(9);
     world.keep_alive(TERM, 2);
@@ -125,7 +125,7 @@ fn an_election_rolls_back_uncommitted_session_changes() {
     assert!(world.sessions.open.get(lost).is_none());
     let session = world.sessions.open.get(kept).unwrap();
     assert_eq!(
-        session.state,
+        session.state(),
         SessionState::Closing(CloseReason::ServiceAction)
     );
     let heard = world.heard();
@@ -157,8 +157,8 @@ fn an_election_reopens_the_sessions_that_a_partitioned_leader_had_timed_out() {
     sessions.on_session_messages(id, world.time.timestamp, 1);
     sessions.lead(TERM + 2, world.time);
     let session = sessions.open.get(id).unwrap();
-    assert_eq!(session.state, SessionState::Open);
-    assert!(session.unsent.new_leader);
+    assert_eq!(session.state(), SessionState::Open);
+    assert!(session.unsent().new_leader);
 }
 
 /// If both the open and the close event of a session are rolled back, the session stays gone. Aeron
@@ -223,6 +223,6 @@ fn an_ingress_image_that_is_missing_from_the_index_is_caught() {
     let sessions = &mut world.sessions;
     sessions.on_session_open(&open_event(4), 512);
     sessions.check_invariants();
-    sessions.open.get_mut(4).unwrap().ingress_image = Some(9);
+    sessions.open.get_mut(4).unwrap().claim(9);
     sessions.check_invariants();
 }

@@ -17,7 +17,7 @@ fn open_another(world: &mut World) -> i64 {
     world.request(2);
     world.until("a second session", |world| {
         world.lead();
-        world.sessions.open.get(2).map(|session| session.id)
+        world.sessions.open.get(2).map(|session| session.id())
     })
 }
 

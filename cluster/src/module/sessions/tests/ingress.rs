@@ -38,7 +38,7 @@ fn a_session_opens_in_the_log_and_its_client_gets_ok_after_the_commit() {
     }
     let session = world.sessions.open.get(1).unwrap();
     assert!(session.is_open());
-    assert_eq!(session.opened_log_position, events[1].0);
+    assert_eq!(session.opened_log_position(), events[1].0);
     assert_eq!(world.sessions.next_committed_session_id(), 1);
     // No `OK` is sent before the commit, because another leader might not know the session.
     world.commit(events[1].0 - 1);
@@ -178,7 +178,7 @@ fn messages_of_another_term_or_session_are_dropped_and_others_get_cluster_time()
         "{events:?}"
     );
     assert_eq!(
-        world.sessions.open.get(id).unwrap().time_of_last_activity,
+        world.sessions.open.get(id).unwrap().time_of_last_activity(),
         8_000
     );
 }

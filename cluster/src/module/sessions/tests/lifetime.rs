@@ -90,7 +90,7 @@ fn a_follower_marks_a_session_that_its_service_closes_and_leaves_the_log_alone()
         .on_service_close(id, SessionRole::Follower, time);
     let session = world.sessions.open.get(id).unwrap();
     assert_eq!(
-        session.state,
+        session.state(),
         SessionState::Closing(CloseReason::ServiceAction)
     );
     assert!(world.events().is_empty());
@@ -109,7 +109,7 @@ fn a_close_that_the_log_refuses_is_appended_later() {
     world.lead();
     let session = world.sessions.open.get(id).unwrap();
     assert_eq!(
-        session.state,
+        session.state(),
         SessionState::Closing(CloseReason::ClientAction)
     );
     world.events();

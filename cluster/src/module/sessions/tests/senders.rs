@@ -100,7 +100,7 @@ fn a_wrong_or_missing_token_gets_no_session_of_a_taranis_client() {
     world.sessions.ids.use_key([7; 32]);
     let id = world.open(resumption::marked(1));
     elect_again(&mut world);
-    let right = world.sessions.open.get(id).unwrap().resume_token;
+    let right = world.sessions.open.get(id).unwrap().resume_token();
     for (token, messages) in [(None, 0), (right.map(|it| it ^ 1), 0), (right, 1)] {
         world.switch_publication(IPC);
         world.send_message(&ResumeToken {
@@ -151,7 +151,7 @@ fn a_session_that_was_claimed_after_an_election_ends_with_its_image() {
         world.sessions.ids.use_key([7; 32]);
         let id = world.open(correlation_id);
         elect_again(&mut world);
-        let token = world.sessions.open.get(id).unwrap().resume_token;
+        let token = world.sessions.open.get(id).unwrap().resume_token();
         if token.is_some() {
             world.send_message(&ResumeToken {
                 cluster_session_id: id,

@@ -226,7 +226,7 @@ impl World {
         let id = self.until("a session", |world| {
             world.lead();
             let id = world.sessions.ids.next() - 1;
-            world.sessions.open.get(id).map(|session| session.id)
+            world.sessions.open.get(id).map(|session| session.id())
         });
         assert_eq!(self.faults(), NOTHING);
         self.events();
