@@ -59,7 +59,7 @@ pub struct Coverage {
 
 impl Coverage {
     /// Returns the coverage of a run that has reached nothing yet.
-    pub fn of_one_run() -> Self {
+    pub(crate) fn of_one_run() -> Self {
         Self {
             runs: 1,
             ..Self::default()
@@ -79,7 +79,7 @@ impl Coverage {
     }
 
     /// Counts a failure by its severity.
-    pub fn on_failure(&mut self, error: &SimError) {
+    pub(crate) fn on_failure(&mut self, error: &SimError) {
         *self.failures.entry(error.severity()).or_default() += 1;
     }
 
@@ -96,7 +96,7 @@ impl Coverage {
     }
 
     /// Adds what other runs have reached.
-    pub fn add(&mut self, other: Self) {
+    pub(crate) fn add(&mut self, other: Self) {
         fn sum<K: Ord>(all: &mut BTreeMap<K, u64>, more: BTreeMap<K, u64>) {
             for (key, count) in more {
                 *all.entry(key).or_default() += count;

@@ -27,6 +27,7 @@ mod attacker;
 mod bug;
 mod checks;
 mod cluster;
+mod command;
 mod configs;
 pub mod coverage;
 mod delayed;
@@ -44,6 +45,7 @@ mod stray;
 mod workloads;
 
 pub use bug::Bug;
+pub use command::run_command;
 pub use error::SimError;
 pub use scenario::Outcome;
 pub use workloads::timer_workload::{TimerWorkload, TimerWorkloadCounters, TimerWorkloadState};

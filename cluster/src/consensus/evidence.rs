@@ -26,13 +26,13 @@ pub struct FollowerProgress {
     /// The log position up to which the member has recorded.
     pub position: i64,
     /// The time at which the report was received, on the monotonic clock.
-    pub(crate) at_ns: i64,
+    pub at_ns: i64,
     /// The member's promise: the highest term that it has been a candidate in, granted a vote in or
     /// followed. For an `AppendPosition`, this is the message's term.
-    pub(crate) promise: i64,
+    pub promise: i64,
     /// The protocol version from a canvass or vote request. For other messages, it is the member's
     /// last known version.
-    pub(crate) protocol_version: i32,
+    pub protocol_version: i32,
 }
 
 impl FollowerProgress {

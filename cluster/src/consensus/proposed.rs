@@ -10,7 +10,7 @@
 /// # use taranis_cluster::consensus::{protocol::{UnsentMessage, Message}, proposed::TermProposed};
 /// fn ask(draft: UnsentMessage, proof: TermProposed) -> Option<Message> { draft.seal(proof) }
 /// ```
-/// Code outside this crate cannot create the proof from a plain number:
+/// The constructors from a plain number are private to this crate:
 /// ```compile_fail
 /// # use taranis_cluster::consensus::{protocol::{UnsentMessage, Message}, proposed::TermProposed};
 /// fn ask(draft: UnsentMessage, term: i64) -> Option<Message> { draft.seal(TermProposed(term)) }
@@ -28,7 +28,7 @@ const _: fn(i64) -> TermProposed = TermProposed::completed;
 
 impl TermProposed {
     /// Creates the proof. Call this only after writing `node-state.dat` or reading it at startup.
-    pub const fn completed(candidate_term: i64) -> Self {
+    pub(crate) const fn completed(candidate_term: i64) -> Self {
         Self(candidate_term)
     }
 

@@ -22,7 +22,7 @@ use super::{
 /// # use taranis_cluster::consensus::{protocol::Effect, quorum::{Committed, Quorum}};
 /// fn answer(quorum: &Quorum) -> Option<Effect> { quorum.committed().map(Effect::Commit) }
 /// ```
-/// Code outside this crate cannot create the proof from a plain number:
+/// The constructors from a plain number are private to this crate:
 /// ```compile_fail
 /// # use taranis_cluster::consensus::{protocol::Effect, quorum::{Committed, Quorum}};
 /// fn answer(position: i64) -> Effect { Effect::Commit(Committed(position)) }
@@ -45,7 +45,7 @@ impl Committed {
     }
 
     /// Creates the proof in a service. Only the reader of the commit counter may call this.
-    pub const fn read_by_service(counter: i64) -> Self {
+    pub(crate) const fn read_by_service(counter: i64) -> Self {
         Self(counter)
     }
 

@@ -12,7 +12,7 @@
 /// # fn acknowledge(proof: Recorded) -> i64 { proof.position() }
 /// acknowledge(Recorded::NOTHING);
 /// ```
-/// Code outside this crate cannot create the proof from a plain number:
+/// The constructors from a plain number are private to this crate:
 /// ```compile_fail
 /// # use taranis_cluster::consensus::recorded::Recorded;
 /// # fn acknowledge(proof: Recorded) -> i64 { proof.position() }
@@ -35,7 +35,7 @@ impl Recorded {
     pub const NOTHING: Self = Self(0);
 
     /// Creates the proof. Call this only for a completed write or a value of the recording counter.
-    pub const fn completed(position: i64) -> Self {
+    pub(crate) const fn completed(position: i64) -> Self {
         Self(position)
     }
 

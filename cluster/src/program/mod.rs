@@ -11,7 +11,7 @@
 pub(crate) mod dev;
 mod flags;
 pub mod local_node;
-pub(crate) mod log;
+pub mod log;
 pub(crate) mod member_files;
 pub(crate) mod node;
 mod output;

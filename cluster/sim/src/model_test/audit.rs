@@ -173,8 +173,8 @@ mod tests {
     use super::*;
     use crate::model_test::Violation;
     use crate::model_test::world::World;
-    use taranis_cluster::consensus::quorum::Committed;
     use taranis_cluster::consensus::term_history::Change;
+    use taranis_cluster::node::simulated::internals;
 
     /// A cluster of three that has an established leader and a committed frame.
     struct Fixture {
@@ -229,7 +229,7 @@ mod tests {
                     protocol_version: 0,
                 });
             }
-            let effect = Effect::Commit(Committed::read_by_service(position));
+            let effect = Effect::Commit(internals::committed(position));
             self.audit
                 .on_effect(&self.world.members, self.leader, &effect);
             self.audit.explain(&self.world.history)

@@ -9,6 +9,7 @@ use taranis_cluster::consensus::{
     roster::Stored,
     term_history::{Change, TermEvent, TermHistory, TermHistoryWritten},
 };
+use taranis_cluster::node::simulated::internals;
 
 /// A log frame, which the model writes, copies and compares as a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,7 +162,7 @@ impl Disk {
 
     pub(crate) fn propose(&mut self, candidate_term: i64) -> TermProposed {
         let before = self.candidate.map_or(-1, TermProposed::candidate_term);
-        let proposed = TermProposed::completed(before.max(candidate_term));
+        let proposed = internals::term_proposed(before.max(candidate_term));
         self.candidate = Some(proposed);
         proposed
     }
@@ -196,7 +197,7 @@ impl Disk {
     }
 
     pub(crate) fn recorded(&self) -> Recorded {
-        Recorded::completed(self.log.end())
+        internals::recorded(self.log.end())
     }
 
     /// Recovers the state for a starting process. Discards a recording that no `TERM` entry names.
@@ -207,7 +208,7 @@ impl Disk {
             self.snapshots.clear();
         }
         if self.candidate.is_none() && self.entry.is_some() {
-            self.candidate = Some(TermProposed::completed(-1));
+            self.candidate = Some(internals::term_proposed(-1));
         }
         let node_state = self
             .candidate

@@ -13,7 +13,7 @@ use taranis_runtime::config::{Bytes, Nanos};
 
 pub use self::draw::Constraints;
 pub(super) use self::kind::Kind;
-pub use self::shrink::shrink_plan;
+pub(crate) use self::shrink::shrink_plan;
 use super::{bug::Bug, configs};
 use taranis_cluster::node::ThreadingMode;
 

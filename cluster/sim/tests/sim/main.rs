@@ -18,7 +18,9 @@ use taranis_cluster::demo::auction;
 use tempfile::NamedTempFile;
 
 fn taranis_sim(arguments: &str) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_taranis-sim"))
+    // Cargo's variable for the path has a hyphen, so some shells do not pass it through `.cargo/rustc`.
+    let test = std::env::current_exe().unwrap();
+    Command::new(test.parent().unwrap().with_file_name("taranis-sim"))
         .args(arguments.split(' '))
         .output()
         .unwrap()

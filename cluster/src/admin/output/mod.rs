@@ -11,7 +11,7 @@ mod writing;
 pub(crate) use columns::columns;
 pub(crate) use figures::bytes;
 pub use figures::time;
-pub(crate) use progress::Progress;
+pub use progress::Progress;
 pub use table::{Cell, Table};
 pub use taranis_transport::tools::stat::grouped;
 pub use writing::{OutputError, deliver, has_reader, write_and_flush};

@@ -17,6 +17,7 @@ use crate::consensus::versions::FIRST_EVENT_END;
 /// (09 §19.4 S 6).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FirstSource {
+    /// The log.
     #[default]
     Log,
     /// The snapshot if the member's services lack the log's first version.

@@ -1,13 +1,10 @@
 //! The replicated log as a member reads it, live or from a replay (09 §13). `leader` has the
-//! leader's publication.
+//! leader's publication, and `local_replay` and `scan` read the local recording.
 
 pub(super) mod destinations;
-pub(super) mod lag;
 pub(super) mod leader;
-pub(super) mod positions;
-mod purge_hold;
-pub(super) mod reader;
-pub(super) mod retention;
+pub(super) mod local_replay;
+pub(super) mod scan;
 mod version;
 
 use std::mem;
@@ -23,8 +20,8 @@ use super::{
     context::ModuleContext,
     error::ModuleError,
     faults::Faults,
-    services::requests::ServiceRequests,
-    sessions::{Sessions, Time},
+    service_requests::ServiceRequests,
+    sessions::{Time, access::LogAccess},
 };
 use crate::{
     archive_ops::recording::LogRecording,
@@ -394,7 +391,7 @@ impl Log {
     pub(crate) fn read(
         &mut self,
         limit: i64,
-        sessions: &mut Sessions,
+        sessions: &mut LogAccess<'_>,
         requests: &mut ServiceRequests,
     ) -> Result<Read, ModuleError> {
         let Some(reading) = &mut self.reading else {
@@ -434,7 +431,7 @@ impl Log {
                     }
                     assembler.on_controlled_fragment(fragment, &mut on_event)
                 });
-        sessions.callers_mut().on_polled(torn);
+        sessions.on_log_polled(torn);
         read.fragments = fragments;
         if let Some(Event::Term(TermEvent { base: 0, .. })) = read.event {
             self.first_time.get_or_insert(self.latest_time);
@@ -451,7 +448,7 @@ impl Log {
 fn follow(
     event: &Fragment<'_>,
     convention: LogCompatibility,
-    sessions: &mut Sessions,
+    sessions: &mut LogAccess<'_>,
     requests: &mut ServiceRequests,
     time: &mut i64,
     version: &mut LogVersion,
@@ -485,8 +482,7 @@ fn follow(
         }
         LogEvent::ClusterActionRequest(action) => return Ok(Some(Event::Action(action))),
         LogEvent::Unknown(_) => sessions
-            .callers_mut()
-            .on_entry(event.payload)
+            .on_caller_entry(event.payload)
             .map_err(unreadable)?,
         // This event comes from older versions of Aeron Cluster.
         LogEvent::MembershipChangeEvent(_) => {}

@@ -7,12 +7,14 @@
 //! ```
 //!
 //! Start with [`Sessions`], the session table, which the consensus module's agent drives. It never
-//! blocks and reads no clock: each call passes in what it needs, including the `Time`.
+//! blocks and reads no clock: each call passes in what it needs, including the `Time`. Only the code
+//! in this folder can change it. [`access`] lists what the rest of the module may ask of it.
 //!
 //! `Sessions` only dispatches to these parts, each of which has its own state:
 //!
 //! | File | Part |
 //! |---|---|
+//! | `session/` | One session, and the ingress image that it belongs to |
 //! | `open/` | The sessions whose open event is in the log, and the leader's timeouts and closes |
 //! | `ingress/` | The ingress subscriptions, and the sessions and connect requests of each ingress image |
 //! | `pending/` | Connect requests, their authentication and their session ids |
@@ -24,6 +26,7 @@
 //! | `transfer` | The messages to clients during a leadership transfer |
 //! | `messenger` | What all parts need to send an event or to report an error |
 
+pub(super) mod access;
 mod admin;
 mod answers;
 mod backups;
@@ -40,17 +43,16 @@ mod packer;
 mod pending;
 mod queries;
 mod requests;
-mod resumption;
+
 mod session;
 mod table;
 mod transfer;
 
 #[cfg(test)]
 mod tests;
-pub(super) mod upkeep;
 
 pub(crate) use backups::node_request::{NodeRequest, RequestKind};
-pub(crate) use callers::CallerBinding;
+pub(crate) use callers::Binder;
 pub(crate) use fault::SessionFault;
 pub(crate) use ingress::Ingress;
 pub(crate) use log_publisher::{LastMessage, LogPublisher, NotAppended, TermBeginning};

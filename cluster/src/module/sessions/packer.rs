@@ -45,8 +45,7 @@ impl Appending<'_> {
         if let Some(table) = &mut self.table {
             table.on_appended(start..end, Change::Messages(self.id, count as i64));
         }
-        self.session.time_of_last_activity = self.timestamp;
-        self.session.last_message_end = end;
+        self.session.on_appended(self.timestamp, end);
     }
 }
 
@@ -73,7 +72,7 @@ impl Packer {
     ) -> Result<(), NotTaken> {
         let end = to.log.position() + self.requests.bytes().len() as i64;
         let previous = match self.requests.is_empty() {
-            true => to.session.last_message_end,
+            true => to.session.last_message_end(),
             false => end,
         };
         if !to.log.allowance.admits(end, to.log.messages, previous) {
@@ -83,7 +82,10 @@ impl Packer {
             self.flush(to).map_err(NotTaken::Dropped)?;
         }
         // A log that has room now accepts the pack, however long that becomes.
-        let has_log = |log: &LogPublisher| log.publication().available_window() > Some(0);
+        let has_log = |log: &LogPublisher| {
+            let window = log.publication().available_window();
+            window.is_some_and(|window| window > 0)
+        };
         if !self.requests.is_empty()
             || may_pack && self.has_room(request, to.log) && has_log(to.log)
         {

@@ -44,7 +44,7 @@ impl Sessions {
     /// A leader reads nothing until it has appended its term's first event, because it may not
     /// respond before then. A message that the log back-pressures stays in its image and is read
     /// again.
-    pub(crate) fn poll_ingress(
+    pub(super) fn poll_ingress(
         &mut self,
         ingress: &mut Ingress,
         mut role: SessionRole<'_>,
@@ -145,7 +145,7 @@ impl Sessions {
             }
             (IngressMessage::SessionConnectRequest(request), _) => {
                 let cluster = Trailer::of(fragment.payload).and_then(|it| it.identity);
-                self.on_connect((&request, cluster), image, (is_leader, time));
+                self.on_connect(&request, cluster, image, is_leader, time);
             }
             (IngressMessage::Query(query), _) => {
                 let action =
@@ -177,8 +177,8 @@ impl Sessions {
                     self.open
                         .of_sender(sign.cluster_session_id, image, &mut self.messenger)
                 {
-                    session.heard_ns = time.mono_ns;
-                    session.taken = taken;
+                    session.on_heard(time.mono_ns);
+                    session.on_taken(taken);
                 }
             }
             IngressMessage::SessionCloseRequest(request)
@@ -187,7 +187,7 @@ impl Sessions {
                 let id = request.cluster_session_id;
                 if let Some(session) = self.open.of_sender(id, image, &mut self.messenger) {
                     self.upkeep.close(session, CloseReason::ClientAction);
-                    session.egress.disconnect();
+                    session.disconnect();
                     self.callers.on_client_close(id);
                     let (open, messenger) = (&mut self.open, &mut self.messenger);
                     self.upkeep.append_close(id, open, messenger, log, time);
@@ -300,7 +300,7 @@ impl Sessions {
         let Some(session) = self.open.of_sender(id, image, &mut self.messenger) else {
             return Action::Continue;
         };
-        if session.is_for_queries {
+        if session.is_for_queries() {
             let query = requests.next().unwrap_or_default();
             return self.queries.on_plain(session, query, taken, time);
         }
@@ -329,10 +329,11 @@ impl Sessions {
         };
         for request in requests.skip(skipped) {
             if let Err(why) = self.packer.take(request, may_pack, &mut to) {
-                return self.on_not_taken(why, (id, request.len()), taken, time);
+                return self.on_not_taken(why, id, request.len(), taken, time);
             }
         }
-        (to.session.heard_ns, to.session.taken) = (time.mono_ns, taken);
+        to.session.on_heard(time.mono_ns);
+        to.session.on_taken(taken);
         Action::Continue
     }
 
@@ -340,7 +341,8 @@ impl Sessions {
     fn on_not_taken(
         &mut self,
         why: NotTaken,
-        (id, length): (i64, usize),
+        id: i64,
+        length: usize,
         taken: IngressPosition,
         time: Time,
     ) -> Action {
@@ -354,11 +356,11 @@ impl Sessions {
         let Some(session) = self.open.get_mut(id) else {
             return Action::Continue;
         };
-        session.heard_ns = time.mono_ns;
+        session.on_heard(time.mono_ns);
         match why {
             NotTaken::Throttled => {}
             NotTaken::Refused(NotAppended::Refused(refused @ Refused::MessageTooLong { .. })) => {
-                session.taken = taken;
+                session.on_taken(taken);
                 self.messenger.report(SessionFault::Message { id, refused });
                 return Action::Continue;
             }
@@ -380,7 +382,7 @@ impl Sessions {
         let session = self.open.get(id);
         session.is_some_and(|it| {
             self.messenger
-                .send_event(&it.egress, (id, -1), EventCode::Error, &detail)
+                .send_event(it.egress(), id, -1, EventCode::Error, &detail)
         })
     }
 
@@ -392,7 +394,7 @@ impl Sessions {
         }
         let mut is_known = self.connecting.contains(correlation_id, image);
         self.open.for_each_of_image(image, |session| {
-            if session.correlation_id == correlation_id {
+            if session.correlation_id() == correlation_id {
                 self.upkeep.confirm_again(session);
                 is_known = true;
             }
@@ -403,9 +405,11 @@ impl Sessions {
     /// Handles a connect request. A Taranis client that has had a session names its `cluster`.
     fn on_connect(
         &mut self,
-        (request, cluster): (&SessionConnectRequest<'_>, Option<Identity>),
+        request: &SessionConnectRequest<'_>,
+        cluster: Option<Identity>,
         image: &ImageInfo,
-        (is_leader, time): (bool, Time),
+        is_leader: bool,
+        time: Time,
     ) {
         let channel = match self.messenger.response_channel(request, image) {
             Ok(channel) => channel.into_boxed_str(),
@@ -437,7 +441,7 @@ impl Sessions {
                 .begin(id, request.encoded_credentials, time);
             let info = session_info(request.client_info, image);
             let cluster_id = self.messenger.settings().cluster_id;
-            let mut egress = Egress::connect(self.messenger.aeron(), cluster_id, (id, &info));
+            let mut egress = Egress::connect(self.messenger.aeron(), cluster_id, id, &info);
             let since_ns = self.request_publication(&mut egress, &response, id, time);
             self.connecting.push(ConnectRequest {
                 id,

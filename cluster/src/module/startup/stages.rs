@@ -23,6 +23,7 @@ use taranis_transport::{
 use super::{
     first_snapshot,
     lost_log::{self, LogReset, Search},
+    restoring::{LoadedSnapshot, SnapshotLoader},
     single_read::SingleRead,
     slot::Slot,
 };
@@ -60,11 +61,10 @@ use crate::{
         },
         peers::{self, Peers, states::MemberStates},
         repair::RepairStart,
-        services::{
-            self, Services, history::Comparisons, replays::Replays, requests::ServiceRequests,
-        },
-        sessions::Sessions,
-        snapshot::{self, LoadedSnapshot, SnapshotLoader},
+        service_requests::ServiceRequests,
+        services::{self, Services, comparison::Comparisons, replays::Replays},
+        sessions::{Sessions, access::StartupAccess},
+        snapshot_content,
         timers::cluster_clock::ClusterClock,
     },
     storage::recording_log::{At, layout},
@@ -414,9 +414,9 @@ impl Starting {
             }
             (Step::Find(from, request), _) => {
                 if let Poll::Ready(found) = archive.find(request, *from, context.log_stream_id)? {
-                    let directories = (&*context.dir, &*self.archive_dir);
-                    recovering.step = match lost_log::on_unnamed(found, files, directories, faults)
-                    {
+                    let search =
+                        lost_log::on_unnamed(found, files, &context.dir, &self.archive_dir, faults);
+                    recovering.step = match search {
                         Search::From(next) => Step::Find(next, Request::default()),
                         Search::Reinstated => Step::Reinstate,
                         Search::Ended => restore(files, None, faults)?,
@@ -445,7 +445,7 @@ impl Starting {
         else {
             return Ok(());
         };
-        let Some(restored) = restoring.poll((&self.aeron, now), faults)? else {
+        let Some(restored) = restoring.poll(&self.aeron, now, faults)? else {
             return Ok(());
         };
         let has_peers = self.members.len() > 1 || files.membership.is_some();
@@ -538,10 +538,11 @@ impl Starting {
         }
         let (archive, aeron) = (self.archive.context(), self.aeron.clone());
         let mut sessions = Sessions::new(&self.context, archive, &self.members, aeron);
-        sessions.guard(mem::take(&mut self.access_control));
+        let mut loading = StartupAccess::from(&mut sessions);
+        loading.guard(mem::take(&mut self.access_control));
         let log = self.log_at(recovering.restored.as_ref());
         if let Some(LoadedSnapshot { set, pieces }) = recovering.restored {
-            snapshot::load(&pieces, set.at, &mut sessions, &mut recovering.requests)?;
+            snapshot_content::load(&pieces, set.at, &mut loading, &mut recovering.requests)?;
             recovering.counters.set_term(set.at.leadership_term_id);
             let member = self.context.member_id;
             tracing::info!(

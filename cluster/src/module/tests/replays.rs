@@ -8,8 +8,8 @@ use crate::{
     consensus::{codecs::SessionMessageHeader, protocol::Outcome, quorum::Committed},
     module::{
         channels,
+        components::tasks::{Prepare, Replay, Task, TruncateLog},
         sessions::Sessions,
-        tasks::{Prepare, Replay, Task, TruncateLog},
     },
     test_driver::CYCLES_MAX,
 };
@@ -105,7 +105,7 @@ fn read_log(world: &mut World) {
     let mut sessions = Sessions::new(&world.context, archive, members, world.aeron.clone());
     world
         .log
-        .read(END, &mut sessions, &mut world.requests)
+        .read(END, &mut (&mut sessions).into(), &mut world.requests)
         .unwrap();
 }
 

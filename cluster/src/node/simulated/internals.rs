@@ -1,5 +1,5 @@
-//! What `taranis-sim` needs of the types that the crate `taranis` exports. These are functions,
-//! because a public method or field would be public to applications too.
+//! What `taranis-sim` needs of the types that the crate `taranis` exports, and of the proofs on which
+//! safety depends. These are functions, because a public method or field would be public to applications too.
 
 use std::{path::Path, sync::Weak};
 
@@ -9,7 +9,9 @@ use taranis_transport::client::{Aeron, ClientConductor};
 use crate::{
     admin::AdminSettings,
     client::{CallerId, ClusterContext, ClusterError, ClusterSession, Connect, Cursor},
-    consensus::identity::Identity,
+    consensus::{
+        identity::Identity, proposed::TermProposed, quorum::Committed, recorded::Recorded,
+    },
     module::membership::settings::MembershipSettings,
     node::{
         Member, NodeBuilder, NodeError, NodeSettings, ThreadingMode, encryption::EncryptionSection,
@@ -137,10 +139,27 @@ pub const fn caller_id(number: i64) -> CallerId {
     CallerId(number, 0)
 }
 
-/// Returns a cursor at the same position of another history.
-pub const fn of_another_history(cursor: Cursor) -> Cursor {
-    Cursor {
-        hash: !cursor.hash,
-        ..cursor
-    }
+/// Returns the cursor with this position and hash.
+pub const fn cursor_at(position: i64, hash: i64) -> Cursor {
+    Cursor { position, hash }
+}
+
+/// Returns the hash of the messages before a cursor.
+pub const fn hash_of(cursor: Cursor) -> i64 {
+    cursor.hash
+}
+
+/// Returns the proof of a write of the log that a model's disk has completed.
+pub const fn recorded(position: i64) -> Recorded {
+    Recorded::completed(position)
+}
+
+/// Returns the proof of a write of the candidate term that a model's disk has completed.
+pub const fn term_proposed(candidate_term: i64) -> TermProposed {
+    TermProposed::completed(candidate_term)
+}
+
+/// Returns a commit position that no quorum has reported, with which a model tests its own checks.
+pub const fn committed(position: i64) -> Committed {
+    Committed::read_by_service(position)
 }

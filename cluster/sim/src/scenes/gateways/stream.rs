@@ -1,7 +1,7 @@
 //! A consumer gets every message once, or an error.
 
 use taranis_archive::segment::SegmentName;
-use taranis_cluster::node::simulated::internals::{of_another_history, sections};
+use taranis_cluster::node::simulated::internals::{cursor_at, hash_of, sections};
 
 use super::*;
 use crate::workloads::orders::OUTSIDER;
@@ -213,13 +213,14 @@ fn a_cursor_of_another_history_is_refused_wherever_it_points() {
     let archived = exchange.trade(20, 0).cursor;
     let in_tail = exchange.trade(400, LONGEST).cursor;
     let end = exchange.trade(20, 0).cursor;
-    for Cursor { position, hash } in [archived, in_tail, end] {
+    for cursor in [archived, in_tail, end] {
+        let (position, hash) = (cursor.position(), hash_of(cursor));
         for (position, hash) in [
             (position, hash ^ 1),
             (position + 32, hash),
             (-position, hash),
         ] {
-            let report = exchange.read(Cursor { position, hash }, 0);
+            let report = exchange.read(cursor_at(position, hash), 0);
             assert_eq!(report.refusal, Some(Refusal::UnknownCursor));
             assert_eq!(report.fills, None);
         }
@@ -294,7 +295,8 @@ fn a_member_whose_stream_differs_exits() {
 #[test]
 fn a_cursor_of_another_history_is_refused_without_waiting_for_a_member_that_is_down() {
     let mut exchange = Exchange::start(|_| {});
-    let cursor = of_another_history(exchange.trade(20, 0).cursor);
+    let cursor = exchange.trade(20, 0).cursor;
+    let cursor = cursor_at(cursor.position(), !hash_of(cursor));
     let follower = (exchange.stage.settle() + 1) % 3;
     exchange.stage.kill(follower);
     let report = exchange.read(cursor, follower);

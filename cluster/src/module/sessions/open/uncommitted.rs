@@ -15,8 +15,8 @@ pub(crate) struct Uncommitted {
 
 impl Uncommitted {
     pub(crate) fn closed(&mut self, position: i64, mut session: ClusterSession) {
-        session.egress.disconnect();
-        session.ingress_image = None;
+        session.disconnect();
+        session.unbind();
         self.closed.push_back((position, session));
     }
 
@@ -39,11 +39,11 @@ impl Uncommitted {
         while self.closed.front().is_some_and(|(at, _)| *at <= position) {
             self.closed.pop_front();
         }
-        let mut next = None;
+        let mut next: Option<i64> = None;
         while let Some((at, id)) = self.next_ids.front()
             && *at <= position
         {
-            next = next.max(Some(*id));
+            next = Some(next.map_or(*id, |next| next.max(*id)));
             self.next_ids.pop_front();
         }
         next
@@ -58,7 +58,7 @@ impl Uncommitted {
         let next = self.sweep(position);
         self.next_ids.clear();
         let closed = self.closed.drain(..).map(|(_, session)| session);
-        let restored = closed.filter(|session| session.opened_log_position <= position);
+        let restored = closed.filter(|session| session.opened_log_position() <= position);
         (next, restored.collect())
     }
 }

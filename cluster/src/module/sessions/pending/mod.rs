@@ -132,8 +132,13 @@ impl ConnectRequests {
         self.left = 0;
         self.awaits_log = false;
         for request in self.queue.drain(..) {
-            let ids = (request.id, request.correlation_id);
-            messenger.send_event(&request.egress, ids, EventCode::Closed, "election");
+            messenger.send_event(
+                &request.egress,
+                request.id,
+                request.correlation_id,
+                EventCode::Closed,
+                "election",
+            );
             authentication.settle(request.id);
         }
     }
@@ -230,12 +235,12 @@ impl ConnectRequest {
                 return false;
             }
         };
-        let session = ClusterSession {
-            egress: mem::take(&mut self.egress),
-            heard_ns: time.mono_ns,
-            ingress_image: self.ingress_image,
-            ..ClusterSession::opened(&event, position)
-        };
+        let egress = mem::take(&mut self.egress);
+        let session = ClusterSession::opened(&event, position).accepted(
+            egress,
+            self.ingress_image,
+            time.mono_ns,
+        );
         parts.upkeep.watch(&session);
         parts.open.on_open_appended(session);
         true
@@ -245,7 +250,7 @@ impl ConnectRequest {
     fn reject(&mut self, answers: &mut Answers, messenger: &mut Messenger) {
         let code = EventCode::AuthenticationRejected;
         let detail = "session failed authentication";
-        if messenger.send_event(&self.egress, (self.id, self.correlation_id), code, detail) {
+        if messenger.send_event(&self.egress, self.id, self.correlation_id, code, detail) {
             return;
         }
         let ingress_image = self.ingress_image.unwrap_or(-1);
