@@ -9,9 +9,9 @@ use taranis_runtime::{
 };
 
 use super::{
-    recordings::subscriptions::Subscriptions,
     sessions::Sessions,
     store::{CatalogStore, Edit},
+    subscriptions::Subscriptions,
 };
 use crate::{
     catalog::{Catalog, Recording},

@@ -16,7 +16,7 @@
 //! `ConductorState`, only dispatches.
 //!
 //! The recorder and the replayer run either inside the conductor's duty cycle or as separate agents
-//! ([`ArchiveSetup::into_agents`]). Start reading at `ArchiveConductor`, then `core.rs`. In the
+//! ([`ArchiveSetup::into_agents`]). Start reading at `ArchiveConductor`, then `core`. In the
 //! diagram, `rec-pos` is the recording position counter, and `Progress` is the file in which
 //! positions are saved for crash recovery.
 
@@ -25,22 +25,22 @@ mod client;
 mod control_streams;
 mod core;
 mod counters;
-mod edits;
 mod health;
 pub mod inspector;
 mod list;
 mod owner;
+mod recorders;
 mod recordings;
 mod remote_channels;
 mod replays;
 mod replications;
-mod requests;
 mod segments;
 mod services;
 mod sessions;
 mod setup;
 mod start;
 mod store;
+mod subscriptions;
 mod threading;
 
 pub use counters::{RECORDINGS_MAX, REFUSES_RECORDINGS};

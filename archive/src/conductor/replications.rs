@@ -9,13 +9,14 @@ use taranis_runtime::{
 use taranis_transport::uri::{ChannelUri, keys};
 
 use super::{
-    recordings::{Recordings, subscriptions::RecordedStream},
+    recordings::Recordings,
     replays::tokens::Tokens,
     segments::Segments,
     services::Services,
     sessions::Sessions,
     setup::ArchiveSettings,
     store::{CatalogStore, Edit},
+    subscriptions::RecordedStream,
 };
 use crate::{
     catalog::{Catalog, Recording, Room},

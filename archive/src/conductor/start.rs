@@ -16,7 +16,7 @@ use taranis_transport::client::{
     Subscription,
 };
 
-use super::{core::ConductorState, recordings::events::Events, setup::ArchiveSetup};
+use super::{core::ConductorState, recorders::events::Events, setup::ArchiveSetup};
 use crate::{
     catalog::{CatalogFile, layout::FILE_NAME},
     io_failure::failure_of,

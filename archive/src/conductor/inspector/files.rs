@@ -8,7 +8,7 @@ use crate::{
         damage::{Damage, describe_range, format_of},
         recover::run_tag,
     },
-    conductor::{recordings::recorders::Recorders, segments::Segments},
+    conductor::{recorders::Recorders, segments::Segments},
     context::{Context, output_alias},
     sums::{CHUNK, PAGE, SECTOR, SumAtomics},
 };

@@ -12,7 +12,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::ExclusivePublication;
 
-use super::{recordings::recorders::Recorders, services::Services, sessions::Sessions};
+use super::{recorders::Recorders, services::Services, sessions::Sessions};
 use crate::{
     catalog::Recording,
     control::ClientRequest,

@@ -5,7 +5,7 @@ use taranis_transport::uri::{ChannelUri, keys};
 use crate::{
     catalog::Recording,
     codecs::control::{BoundedReplayRequest, ReplayRequest},
-    conductor::{recordings::recorders::Recorders, services::Services},
+    conductor::{recorders::Recorders, services::Services},
     context::is_snapshot,
     control::channel,
     error::{ErrorCode, Refusal},

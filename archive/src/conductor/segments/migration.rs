@@ -17,15 +17,16 @@ use taranis_runtime::{
     },
 };
 
-use super::removal::{Removals, signal_deleted};
+use super::{
+    removal::{Removals, signal_deleted},
+    sealing::Sealer,
+};
 use crate::{
     catalog::{
         Mark, Recording,
         migration::{Move, SPENT_NOTE},
     },
-    conductor::{
-        recordings::sealing::Sealer, replays::Replays, services::Services, store::CatalogStore,
-    },
+    conductor::{replays::Replays, services::Services, store::CatalogStore},
     control::ClientRequest,
     error::Refusal,
     io_failure::failure_of,

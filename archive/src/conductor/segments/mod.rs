@@ -7,6 +7,7 @@
 mod attachment;
 mod migration;
 pub(super) mod removal;
+mod sealing;
 mod syncs;
 mod truncation;
 
@@ -21,10 +22,8 @@ use taranis_transport::client::Image;
 
 use self::syncs::{Purpose, Syncs};
 use super::{
-    recordings::{recorders::Recorders, sealing::Sealer, subscriptions::Subscriptions},
-    replays::Replays,
-    services::Services,
-    store::CatalogStore,
+    recorders::Recorders, replays::Replays, services::Services, store::CatalogStore,
+    subscriptions::Subscriptions,
 };
 use crate::{
     catalog::{Compaction, Recording, recover::run_tag},
@@ -35,6 +34,7 @@ use crate::{
 use attachment::Attachments;
 use migration::{Migrations, still_active};
 use removal::{PreparedExtension, RemovalScope, RemovalWaiter, Removals};
+use sealing::Sealer;
 use truncation::{Truncation, Truncations};
 
 /// The components that read or write segment files, and may therefore prevent a change.

@@ -23,11 +23,12 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Image;
 
+use super::sealing::Sealer;
 use crate::{
     catalog::{Catalog, Mark, Recording},
     client::Signal,
     codecs::RecordingSignal,
-    conductor::{recordings::sealing::Sealer, services::Services, sessions::Sessions, store::Edit},
+    conductor::{services::Services, sessions::Sessions, store::Edit},
     control::ClientRequest,
     error::Refusal,
     io_failure::failure_of,

@@ -4,6 +4,9 @@
 //! cycle runs the recorder and the timers that are due. While a request, a replay or a replication
 //! is in progress, it runs all components.
 
+mod edits;
+mod requests;
+
 use taranis_runtime::{
     clock::Now,
     composite,
@@ -20,7 +23,8 @@ use super::{
     health::Health,
     inspector::{Files, Inspector},
     list::Listings,
-    recordings::{Recordings, events::Events, recorders::Recorders},
+    recorders::{Recorders, events::Events},
+    recordings::Recordings,
     replays::{Replays, tokens::Tokens},
     replications::Replications,
     segments::Segments,
@@ -52,14 +56,14 @@ composite! {
             /// What the components reported after the last duty cycle. While it is busy, the next
             /// one runs them all.
             schedule: Schedule,
-            pub(super) tokens: Tokens,
+            tokens: Tokens,
         }
-        pub(super) control: ControlStreams,
-        pub(super) recordings: Recordings,
-        pub(super) replays: Replays,
-        pub(super) replications: Replications,
-        pub(super) segments: Segments,
-        pub(super) listings: Listings,
+        control: ControlStreams,
+        recordings: Recordings,
+        replays: Replays,
+        replications: Replications,
+        segments: Segments,
+        listings: Listings,
         inspector: Option<Inspector>,
         counters: Counters,
         pub(super) services: Services,

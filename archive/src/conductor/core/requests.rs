@@ -3,21 +3,21 @@
 
 use taranis_transport::client::ImageInfo;
 
-use super::{
-    core::ConductorState,
-    list::{last_matching, list_one},
-    recordings::subscriptions::RecordedStream,
-    remote_channels::with_own_protection,
-    replays::{params::ReplayParams, tokens::replay_by_token},
-    replications::{of_plain, of_tagged},
-    segments::FileUsers,
-    sessions::NewSession,
-};
+use super::ConductorState;
 use crate::{
     catalog::{Mark, UnwrittenEdits},
     codecs::{
         ControlRequest,
         control::{AuthConnectRequest, ReplicateRequest2},
+    },
+    conductor::{
+        list::{last_matching, list_one},
+        remote_channels::with_own_protection,
+        replays::{params::ReplayParams, tokens::replay_by_token},
+        replications::{of_plain, of_tagged},
+        segments::FileUsers,
+        sessions::NewSession,
+        subscriptions::RecordedStream,
     },
     context::output_alias,
     control::ClientRequest,

@@ -3,8 +3,8 @@
 //! Edits are applied one at a time, and only once the space is available. If the disk is full, the
 //! edit is refused and the archive keeps running.
 
-use super::{core::ConductorState, store::Edit};
-use crate::{catalog::Room, error::Refusal};
+use super::ConductorState;
+use crate::{catalog::Room, conductor::store::Edit, error::Refusal};
 
 impl ConductorState {
     /// Applies queued edits in order, until one has to wait for disk space.

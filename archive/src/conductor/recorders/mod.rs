@@ -1,13 +1,19 @@
 //! The conductor's side of the active recordings. It passes each image to the recorder, and stores
 //! the stop position when the recording ends (07 §4).
 
+mod ending;
+pub(super) mod events;
+
 use taranis_runtime::{
     cycle::Cycle,
     io::{Completion, Durability, FileOps},
 };
 use taranis_transport::client::{Counter, Image, ImageInfo, Pending};
 
-use super::{ending::Ending, events::Events, subscriptions::Subscriptions};
+use self::{ending::Ending, events::Events};
+use super::{
+    services::Services, sessions::Sessions, store::CatalogStore, subscriptions::Subscriptions,
+};
 use crate::{
     catalog::{Mark, Recording, recover::run_tag},
     client::Signal,
@@ -15,7 +21,6 @@ use crate::{
         RecordingSignal,
         response::{RecordingProgress, RecordingStarted, RecordingStopped},
     },
-    conductor::{services::Services, sessions::Sessions, store::CatalogStore},
     control::ClientRequest,
     error::Refusal,
     recorder::{

@@ -86,7 +86,7 @@ impl Sealer {
     }
 
     /// Queues a recording that has stopped, or whose files have changed, if it may be sealed.
-    pub(in crate::conductor) fn add(&mut self, id: i64, services: &Services) {
+    pub(super) fn add(&mut self, id: i64, services: &Services) {
         let (catalog, now_ns) = (services.store.catalog(), services.now.mono_ns);
         let Some(recording) = catalog.sealable(id) else {
             return;

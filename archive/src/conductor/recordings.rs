@@ -1,12 +1,6 @@
 //! Starts, extends and stops recordings (07 §4). It gives each new image of a recording
 //! subscription a catalog entry and a recorder.
 
-mod ending;
-pub(super) mod events;
-pub(super) mod recorders;
-pub(super) mod sealing;
-pub(super) mod subscriptions;
-
 use taranis_runtime::{
     cycle::Cycle,
     mem::RegionMapper,
@@ -16,9 +10,11 @@ use taranis_runtime::{
 use taranis_transport::{client::Image, driver::SendHold};
 
 use super::{
+    recorders::{Recorders, RecordingStart},
     segments::{Segments, removal::PreparedExtension},
     services::Services,
     store::Edit,
+    subscriptions::{Arrival, RecordedStream, RecordingOrder, Subscriptions},
 };
 use crate::{
     catalog::{Extension, Mark, Recording, Room},
@@ -29,8 +25,6 @@ use crate::{
     segment::Geometry,
     sums::Entry,
 };
-use recorders::{Recorders, RecordingStart};
-use subscriptions::{Arrival, RecordedStream, RecordingOrder, Subscriptions};
 
 /// How long a shutdown goes on recording. The recorder's own timeout is longer.
 const DRAIN_TIMEOUT_NS: i64 = 5_000_000_000;

@@ -12,9 +12,9 @@ use taranis_transport::{
     uri::ChannelUri,
 };
 
+use super::{aliases::AliasIndex, sessions::Sessions};
 use crate::{
     codecs::SourceLocation,
-    conductor::{aliases::AliasIndex, sessions::Sessions},
     control::{ClientRequest, channel},
     error::{ErrorCode, Refusal},
     replication::Overlap,
