@@ -35,6 +35,7 @@ mod replayer;
 mod replication;
 pub mod secret_rng;
 pub mod segment;
+mod settings;
 pub mod sums;
 mod timers;
 pub mod tool;

@@ -28,7 +28,7 @@ use taranis_runtime::{
 
 use taranis_transport::driver::save_errors;
 
-use crate::{conductor::ArchiveSettings, io_failure::is_absent, timers::next_period_ns};
+use crate::{io_failure::is_absent, settings::ArchiveSettings, timers::next_period_ns};
 
 const FILE_NAME: &str = "archive-mark.dat";
 /// The interval between heartbeats.

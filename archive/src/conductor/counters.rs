@@ -12,11 +12,16 @@ use taranis_transport::{
     uri::quantity::format_duration_ns,
 };
 
-use super::{ArchiveSetup, ArchiveThreadingMode, ROLE};
 use crate::{
     gauge::Gauge,
+    recorder::RecordingSession,
+    replayer::ReplaySession,
+    settings::{ArchiveSettings, ArchiveThreadingMode},
     worker::{Cycles, Link, Meters, Session},
 };
+
+/// The conductor's role name, which also labels its counters.
+pub(super) const ROLE: &str = "archive-conductor";
 
 /// The type id of the counter with `max_concurrent_recordings`.
 pub const RECORDINGS_MAX: i32 = 2_157;
@@ -61,9 +66,13 @@ struct Adder<'a> {
 
 impl Counters {
     /// Adds the conductor's counters, and also those of the recorder and the replayer.
-    pub(super) fn add(aeron: &Aeron, archive_id: i64, setup: &mut ArchiveSetup) -> Self {
-        let (recorder, replayer) = (&mut setup.recorder, &mut setup.replayer);
-        let settings = &setup.settings;
+    pub(super) fn add(
+        aeron: &Aeron,
+        archive_id: i64,
+        settings: &ArchiveSettings,
+        recorder: &mut Link<RecordingSession>,
+        replayer: &mut Link<ReplaySession>,
+    ) -> Self {
         let mode = if recorder.is_dedicated() {
             ArchiveThreadingMode::Dedicated
         } else {

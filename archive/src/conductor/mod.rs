@@ -15,6 +15,18 @@
 //! Each component has private state and borrows the other components that it needs. Their owner,
 //! `ConductorState`, only dispatches.
 //!
+//! The modules form layers. Each uses only those listed before it, and none uses this file, which
+//! holds the agent. A test in `runtime/tests/house_rules/structure.rs` enforces the order.
+//!
+//! | Layer | Modules | Concern |
+//! |---|---|---|
+//! | Basics | `aliases`, `client`, `control_streams`, `counters`, `health`, `owner`, `remote_channels` | Helpers that know no other module. |
+//! | Services | `store`, `sessions`, `services` | The catalog, and the responses to clients. |
+//! | Streams | `subscriptions`, `list`, `recorders`, `replays` | What is being recorded, listed and replayed. |
+//! | Files | `segments` | Changes to segment files, which must respect the active recordings and replays. |
+//! | Operations | `recordings`, `replications`, `inspector` | Work that involves both streams and files. |
+//! | Dispatch | `setup`, `core`, `start` | Creates the components, and passes duty cycles, requests and edits to them. |
+//!
 //! The recorder and the replayer run either inside the conductor's duty cycle or as separate agents
 //! ([`ArchiveSetup::into_agents`]). Start reading at `ArchiveConductor`, then `core`. In the
 //! diagram, `rec-pos` is the recording position counter, and `Progress` is the file in which
@@ -41,14 +53,15 @@ mod setup;
 mod start;
 mod store;
 mod subscriptions;
-mod threading;
 
 pub use counters::{RECORDINGS_MAX, REFUSES_RECORDINGS};
 pub use owner::expect_owner;
-pub use setup::{ArchiveSettings, ArchiveSetup, SetupError};
-pub use threading::ArchiveThreadingMode;
+pub use setup::{ArchiveSetup, SetupError};
 
-pub use crate::mark::ArchiveMarkError;
+pub use crate::{
+    mark::ArchiveMarkError,
+    settings::{ArchiveSettings, ArchiveThreadingMode},
+};
 
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
@@ -57,9 +70,28 @@ use taranis_runtime::{
     scheduler::Probe,
 };
 
-use self::{client::EmbeddedClient, core::ConductorState, start::Starting};
+use self::{client::EmbeddedClient, core::ConductorState, counters::ROLE, start::Starting};
 
-const ROLE: &str = "archive-conductor";
+impl ArchiveSetup {
+    /// Returns the archive's agents with their role names: `archive-recorder` and
+    /// `archive-replayer` if `threading_mode` is [`ArchiveThreadingMode::Dedicated`], and then
+    /// `archive-conductor`.
+    ///
+    /// Each agent may run on any thread. Keep this order if they share one, so that the conductor
+    /// closes first. When they close, the recorder and the replayer wait up to 10 s for the
+    /// conductor to end their sessions.
+    pub fn into_agents(mut self) -> Vec<(&'static str, Box<dyn Agent>)> {
+        let mut agents = match self.settings.threading_mode {
+            ArchiveThreadingMode::Shared => Vec::new(),
+            ArchiveThreadingMode::Dedicated => {
+                vec![self.recorder.dedicate(), self.replayer.dedicate()]
+            }
+        };
+        let conductor = ArchiveConductor::Starting(Box::new(Starting::new(self)));
+        agents.push((ROLE, Box::new(conductor)));
+        agents
+    }
+}
 
 /// The archive conductor agent, which embeds its own Aeron client and connects to the media driver
 /// by itself.

@@ -14,7 +14,6 @@ use super::{
     segments::Segments,
     services::Services,
     sessions::Sessions,
-    setup::ArchiveSettings,
     store::{CatalogStore, Edit},
     subscriptions::RecordedStream,
 };
@@ -31,6 +30,7 @@ use crate::{
         CopyParams, LocalRecording, Overlap, OverlapRead, Replicating, ReplicationOrder,
         ReplicationSession,
     },
+    settings::ArchiveSettings,
 };
 
 /// The null value for ids and positions in requests, signals and responses.

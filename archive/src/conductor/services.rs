@@ -3,8 +3,8 @@
 use taranis_runtime::{clock::Now, composite};
 use taranis_transport::client::Aeron;
 
-use super::{health::Health, sessions::Sessions, setup::ArchiveSettings, store::CatalogStore};
-use crate::context::Context;
+use super::{health::Health, sessions::Sessions, store::CatalogStore};
+use crate::{context::Context, settings::ArchiveSettings};
 
 composite! {
     /// The settings, and the components that nearly every request needs: it reads or edits the

@@ -20,7 +20,6 @@ use super::{
     counters::session_counter,
     owner::{OwnerName, refusal_reason},
     remote_channels::{allowed_response, pinned},
-    setup::ArchiveSettings,
     store::CatalogStore,
 };
 use crate::{
@@ -33,6 +32,7 @@ use crate::{
     control::{ClientRequest, Connecting, ControlSession, channel},
     error::Refusal,
     publication::PendingPublication,
+    settings::ArchiveSettings,
 };
 
 /// The due time of a session that must run in every duty cycle.

@@ -328,12 +328,90 @@ fn a_layer_of_the_cluster_uses_only_those_before_it() {
 }
 
 #[test]
-fn the_catalog_of_the_archive_does_not_use_its_conductor() {
+fn the_rest_of_the_archive_does_not_use_its_conductor() {
     let mut files = sources("archive");
-    files.retain(|(name, _)| name.starts_with("archive/src/catalog/"));
+    let is_above = |name: &str| name.starts_with("conductor/") || name == "lib.rs";
+    files.retain(|(name, _)| {
+        name.strip_prefix("archive/src/")
+            .is_some_and(|it| !is_above(it))
+    });
     assert!(files.len() > 10, "{}", files.len());
     files.retain(|(_, text)| text.contains("conductor::"));
     assert_eq!(files.iter().map(|it| &it.0).collect::<Vec<_>>(), [""; 0]);
+}
+
+/// The modules of the archive's conductor. Each may use only those before it.
+const CONDUCTOR_LAYERS: [&str; 21] = [
+    "aliases",
+    "client",
+    "control_streams",
+    "counters",
+    "health",
+    "owner",
+    "remote_channels",
+    "store",
+    "sessions",
+    "services",
+    "subscriptions",
+    "list",
+    "recorders",
+    "replays",
+    "segments",
+    "recordings",
+    "replications",
+    "inspector",
+    "setup",
+    "core",
+    "start",
+];
+
+/// Returns what the file `name` in the archive's conductor uses of later layers, or of the conductor's
+/// `mod.rs`. A `pub use` counts too.
+fn uses_of_later_conductor_layers(name: &str, text: &str) -> Vec<String> {
+    let layer = name.split(['/', '.']).next().unwrap();
+    let Some(level) = CONDUCTOR_LAYERS.iter().position(|it| *it == layer) else {
+        return vec![format!("{layer} is not a layer")];
+    };
+    let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+    let code: String = product
+        .lines()
+        .map(|line| line.split("//").next().unwrap())
+        .collect();
+    let depth = name.trim_end_matches("/mod.rs").split('/').count();
+    let roots = ["conductor::".to_owned(), "super::".repeat(depth)];
+    let paths = roots
+        .iter()
+        .flat_map(|root| code.split(root.as_str()).skip(1));
+    let later = paths
+        .flat_map(first_names)
+        .filter(|used| !CONDUCTOR_LAYERS[..=level].contains(used));
+    later.map(|used| format!("{name} uses {used}")).collect()
+}
+
+#[test]
+fn a_layer_of_the_archives_conductor_uses_only_those_before_it() {
+    let count = |name, text| uses_of_later_conductor_layers(name, text).len();
+    assert_eq!(count("sessions.rs", "use super::{setup::A, store::B};"), 1);
+    assert_eq!(count("segments/mod.rs", "pub use super::recordings::A;"), 1);
+    assert_eq!(
+        count("segments/a.rs", "use crate::{conductor::core::A};"),
+        1
+    );
+    assert_eq!(count("segments/a.rs", "super::super::core::f(super::B)"), 1);
+    assert_eq!(count("counters.rs", "use super::ArchiveSetup;"), 1);
+    assert_eq!(count("extra.rs", ""), 1);
+    let all = sources("archive");
+    let files: Vec<_> = all
+        .iter()
+        .filter_map(|(name, text)| Some((name.strip_prefix("archive/src/conductor/")?, text)))
+        .filter(|(name, _)| *name != "mod.rs")
+        .collect();
+    assert!(files.len() > CONDUCTOR_LAYERS.len(), "{}", files.len());
+    let found: Vec<_> = files
+        .iter()
+        .flat_map(|(name, text)| uses_of_later_conductor_layers(name, text))
+        .collect();
+    assert_eq!(found, [""; 0]);
 }
 
 /// The number of files that a folder may have beside its `mod.rs`, `lib.rs` or `main.rs`.

@@ -82,7 +82,13 @@ impl ConductorState {
         let now = cycle.now;
         let archive_id = setup.settings.archive_id;
         let archive_id = archive_id.unwrap_or_else(|| aeron.next_correlation_id());
-        let counters = Counters::add(&aeron, archive_id, &mut setup);
+        let counters = Counters::add(
+            &aeron,
+            archive_id,
+            &setup.settings,
+            &mut setup.recorder,
+            &mut setup.replayer,
+        );
         let services = Services {
             context: setup.context,
             settings: setup.settings,

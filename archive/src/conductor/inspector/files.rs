@@ -13,6 +13,9 @@ use crate::{
     sums::{CHUNK, PAGE, SECTOR, SumAtomics},
 };
 
+/// The interval at which a job that cannot start yet is tried again.
+pub(super) const RETRY_NS: i64 = 1_000_000;
+
 /// A view of the components that own the segment files.
 pub(crate) struct Files<'a> {
     pub(crate) context: &'a Context,

@@ -33,7 +33,7 @@ pub(super) use self::files::Files;
 use self::{
     counters::Counters,
     damage::DamageSet,
-    files::Extent,
+    files::RETRY_NS,
     patch::Patch,
     place::{PlaceFile, Progress},
     saving::Saving,
@@ -49,8 +49,6 @@ use super::{health::Health, services::Services};
 pub use crate::catalog::damage::{Damage, RecoveredEnd};
 use crate::sums::{self, CHUNK, SECTOR, SectorReader, Verdict};
 
-/// The interval at which a job that cannot start yet is tried again.
-const RETRY_NS: i64 = 1_000_000;
 /// The interval at which a known damaged range is read again. The disk may have recovered, or an
 /// operator may have restored the file.
 const RECHECK_NS: i64 = 2_000_000_000;

@@ -12,7 +12,7 @@ use taranis_runtime::{
     mem::Span,
 };
 
-use super::Extent;
+use super::files::Extent;
 use crate::sums::{self, Entry, LazyFile, PAGE, SECTOR, SectorReader, SumAtomics, span_of};
 
 /// The writes of one repair.

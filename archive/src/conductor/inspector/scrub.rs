@@ -5,7 +5,7 @@ use std::{collections::VecDeque, ops::Range};
 use taranis_runtime::clock::Now;
 
 use super::{
-    Files,
+    files::{Files, RETRY_NS},
     place::{Place, Progress},
 };
 use crate::sums::{CHUNK, SECTOR, SectorReader, Verdict};
@@ -164,7 +164,7 @@ impl Scrub {
         };
         while let Some((id, rest)) = pass.front_mut() {
             if !files.is_readable(*id, rest.end) {
-                self.next_read_ns = now_ns + super::RETRY_NS;
+                self.next_read_ns = now_ns + RETRY_NS;
                 return Next::Wait;
             }
             if let Some(mut range) = files
