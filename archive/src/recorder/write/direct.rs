@@ -21,13 +21,12 @@ use crate::{
 
 impl Writer {
     /// Uses direct I/O if the file system supports it, and writes zeros ahead. Call this before the first
-    /// duty cycle.
+    /// duty cycle, and only if writes are synced.
     pub(crate) fn prefer_zeroed_blocks(&mut self, recording: &Recording) {
         if !self.is_direct() {
             self.prefer_direct();
         }
-        self.zeros = Some(Zeros::new(recording));
-        self.allocate_copies();
+        self.choose_mode(Some(Box::new(Zeros::new(recording))));
     }
 
     pub(in crate::recorder) fn is_direct(&self) -> bool {
@@ -44,7 +43,7 @@ impl Writer {
         now_ns: i64,
         files: &mut FileOps,
     ) -> usize {
-        let Some(zeros) = &mut self.zeros else {
+        let Some(zeros) = self.mode.zeros_mut() else {
             return 0;
         };
         let open = self.segment.open();
@@ -65,7 +64,7 @@ impl Writer {
     /// Keeps a write of `length` bytes on the ring only if it is short, and goes into zeroed blocks.
     #[inline]
     pub(super) fn choose_thread(&mut self, position: i64, length: usize) {
-        if let Some(zeros) = &mut self.zeros {
+        if let Some(zeros) = self.mode.zeros_mut() {
             let is_zeroed = zeros.on_write(position..position + length as i64);
             self.flight
                 .use_helper(!is_zeroed || length > BYTES_PER_TURN);
@@ -113,7 +112,7 @@ impl Writer {
             done += whole;
             let write = Write::new(to.file, bytes, at, recorded_to(done), hold);
             self.flight.add(write, files);
-        } else if let (WriteBuffer::Copy(slot), Some(copies)) = (hold, &mut self.copies) {
+        } else if let (WriteBuffer::Copy(slot), Some(copies)) = (hold, self.mode.copies_mut()) {
             copies.give_back(slot);
         }
         if done < span.len() {
@@ -174,7 +173,7 @@ impl Writer {
     pub(super) fn release_page(&mut self, files: &mut FileOps) -> usize {
         let is_due = self.loading == PageLoad::Releasing
             && self.flight.is_empty()
-            && self.zeros.iter().all(Zeros::is_settled);
+            && self.mode.zeros().is_none_or(Zeros::is_settled);
         if is_due {
             self.segment.reopen_buffered(files);
         }

@@ -5,6 +5,7 @@ mod copying;
 mod direct;
 mod failure;
 pub(super) mod invariants;
+mod mode;
 
 use taranis_runtime::io::{
     BlockingOps, Completion, Durability, File, FileAccess, FileOps, IoFailure, Outcome, Ticket,
@@ -12,13 +13,12 @@ use taranis_runtime::io::{
 
 pub(crate) use self::failure::OPENING;
 pub use self::failure::WriteFailed;
+use self::mode::{Mode, copy_length_max};
 pub use super::settings::WriterSettings;
 use super::{
     Recorded,
     ahead::Upcoming,
-    batch::Batch,
     block::Piece,
-    copies::Copies,
     flight::{Write, WriteQueue},
     full::FullSegments,
     mapped::SegmentMap,
@@ -91,12 +91,10 @@ pub struct Writer {
     /// write.
     is_one_at_a_time: bool,
     loading: PageLoad,
+    /// The partial page, while the segment is open for direct writes. That can change with each segment.
     pages: Option<OpenPages>,
-    copies: Option<Copies>,
-    /// Present if writes are synced and made from copies.
-    batch: Option<Batch>,
+    mode: Mode,
     longest_frame: i32,
-    zeros: Option<Zeros>,
     failed: Option<WriteFailed>,
 }
 
@@ -130,7 +128,8 @@ impl Writer {
         opening: Opening,
     ) -> Self {
         let pages = (settings.mode == WriteMode::Direct).then(OpenPages::new);
-        let mut writer = Self {
+        let term_length = recording.geometry.shape().term_length();
+        Self {
             recording_id: recording.id,
             geometry: recording.geometry,
             segment: SegmentOpener::new(
@@ -151,15 +150,16 @@ impl Writer {
             is_one_at_a_time: false,
             loading: PageLoad::Done,
             pages,
-            copies: None,
-            batch: None,
+            mode: Mode::new(&settings, term_length, recording.mtu_length, None),
             longest_frame: recording.mtu_length,
-            zeros: None,
             failed: None,
             settings,
-        };
-        writer.allocate_copies();
-        writer
+        }
+    }
+
+    fn choose_mode(&mut self, zeros: Option<Box<Zeros>>) {
+        let term_length = self.geometry.shape().term_length();
+        self.mode = Mode::new(&self.settings, term_length, self.longest_frame, zeros);
     }
 
     /// Uses direct I/O, with one block of frames in flight at a time, if the file system supports
@@ -167,7 +167,7 @@ impl Writer {
     pub(crate) fn prefer_direct(&mut self) {
         self.settings.mode = WriteMode::Direct;
         self.pages = Some(OpenPages::new());
-        self.allocate_copies();
+        self.choose_mode(None);
         self.is_one_at_a_time = true;
         self.segment.prefer_direct();
     }
@@ -185,12 +185,14 @@ impl Writer {
     }
 
     fn bytes_per_turn(&self) -> usize {
-        if self.settings.mode == WriteMode::Buffered && self.copies.is_none() {
-            self.settings.io_length_max.min(8 * BYTES_PER_TURN)
-        } else if self.batch.is_some() {
-            self.copy_length_max().min(4 * BYTES_PER_TURN)
-        } else {
-            BYTES_PER_TURN
+        match &self.mode {
+            Mode::InPlace if self.settings.mode == WriteMode::Buffered => {
+                self.settings.io_length_max.min(8 * BYTES_PER_TURN)
+            }
+            Mode::InPlace | Mode::Copied(_) => BYTES_PER_TURN,
+            Mode::Batched { zeros, .. } => {
+                copy_length_max(&self.settings, zeros.is_some()).min(4 * BYTES_PER_TURN)
+            }
         }
     }
 
@@ -211,10 +213,10 @@ impl Writer {
         };
         let is_due = |open| self.is_full(&open) || self.loading == PageLoad::Wanted || has_page();
         self.flight.has_waiting()
-            || self.flight.is_empty() && !self.batch.iter().all(Batch::is_empty)
+            || self.flight.is_empty() && self.mode.holds_pieces()
             || self.full.needs_sync(self.deferred_syncs())
             || self.segment.has_work()
-            || self.zeros.iter().any(Zeros::has_work)
+            || self.mode.zeros().is_some_and(Zeros::has_work)
             || self.segment.open().is_some_and(is_due)
     }
 
@@ -255,15 +257,21 @@ impl Writer {
             && self.full.len() < UNSYNCED_SEGMENTS
             && self.segment.unsynced_names() <= UNSYNCED_SEGMENTS
             && !self.flight.has_open_page();
-        let limit = match &self.batch {
+        match &self.mode {
             _ if !is_possible => None,
             // Both copies are in use.
-            Some(_) if self.flight.len() > 1 => None,
-            Some(batch) => (batch.room(!self.flight.is_empty())).map(|it| it.min(BATCH_PIECE_MAX)),
-            None if self.is_one_at_a_time && !self.flight.is_empty() => None,
-            None => (self.flight.room() >= writes).then(|| self.bytes_per_turn()),
-        }?;
-        (self.zeros.as_ref()).map_or(Some(limit), |zeros| zeros.limit(self.taken, limit))
+            Mode::Batched { .. } if self.flight.len() > 1 => None,
+            Mode::Batched { batch, zeros, .. } => {
+                let limit = batch.room(!self.flight.is_empty())?.min(BATCH_PIECE_MAX);
+                (zeros.as_ref()).map_or(Some(limit), |zeros| zeros.limit(self.taken, limit))
+            }
+            Mode::InPlace | Mode::Copied(_) if self.is_one_at_a_time && !self.flight.is_empty() => {
+                None
+            }
+            Mode::InPlace | Mode::Copied(_) => {
+                (self.flight.room() >= writes).then(|| self.bytes_per_turn())
+            }
+        }
     }
 
     /// Returns the position at which the next piece must start.
@@ -306,7 +314,7 @@ impl Writer {
         let is_full = self.segment.open().is_some_and(|open| self.is_full(&open));
         let is_written = self.recorded == self.taken && !is_full || self.failed.is_some();
         // Late zeros would overwrite the frames of an extension.
-        let is_quiet = !self.flight.is_staged() && self.zeros.iter().all(Zeros::is_settled);
+        let is_quiet = !self.flight.is_staged() && self.mode.zeros().is_none_or(Zeros::is_settled);
         is_written && is_named && !is_opening && is_quiet
     }
 
@@ -326,11 +334,11 @@ impl Writer {
         );
         self.bytes_left = self.bytes_left.saturating_sub(piece.span.len());
         self.copy(piece);
-        match (&mut self.batch, to.access) {
-            (Some(batch), _) => batch.add(piece),
-            (None, FileAccess::Buffered) => self.take_buffered(piece, to, files),
-            (None, FileAccess::Direct) if piece.is_padding => self.take_padding(piece, to, files),
-            (None, FileAccess::Direct) => self.take_pages(piece, to, files),
+        match (&mut self.mode, to.access) {
+            (Mode::Batched { batch, .. }, _) => batch.add(piece),
+            (_, FileAccess::Buffered) => self.take_buffered(piece, to, files),
+            (_, FileAccess::Direct) if piece.is_padding => self.take_padding(piece, to, files),
+            (_, FileAccess::Direct) => self.take_pages(piece, to, files),
         }
         self.taken = piece.next_position;
     }
@@ -473,7 +481,7 @@ impl Writer {
             return None;
         }
         if self.segment.ticket() != Some(completion.ticket) {
-            return match &mut self.zeros {
+            return match self.mode.zeros_mut() {
                 Some(zeros) => zeros.ended(completion),
                 None => Some(completion),
             };
