@@ -72,7 +72,7 @@ enum Cause {
 }
 
 /// Returns how `owner` takes over a mark file that `previous` may have held.
-pub(crate) const fn activation((owner, previous): (Owner, Predecessors)) -> Activation {
+pub(crate) const fn activation(owner: Owner, previous: Predecessors) -> Activation {
     Activation {
         owner,
         timeout_ms: LIVENESS_MS,
@@ -100,13 +100,14 @@ impl ArchiveMark {
             disk,
             names,
             directory,
-            (activation.owner, activation.previous),
+            activation.owner,
+            activation.previous,
         )?;
         let mut activate = || {
             disk.create_directory(home)?;
             // The setting is validated to be at most 1 GiB, so the cast cannot truncate.
             let log_length = settings.error_buffer_length.0 as usize;
-            let file = take_over((disk, names), &path, activation, log_length)?;
+            let file = take_over(disk, names, &path, activation, log_length)?;
             let mark = Self::describe(file, settings, &texts(settings, aeron_directory))?;
             link::write(disk, &directory.join(FILE_NAME), home)
                 .inspect_err(|_| mark.signal_terminated())?;
@@ -230,7 +231,8 @@ pub(crate) fn check_not_running(
     disk: &dyn Disk,
     names: &dyn RegionSource,
     directory: &Path,
-    (me, previous): (Owner, Predecessors),
+    me: Owner,
+    previous: Predecessors,
 ) -> Result<(), ArchiveMarkError> {
     let path = path_of(disk, directory).map_err(|error| ArchiveMarkError {
         path: link::path_of(&directory.join(FILE_NAME)),
@@ -264,7 +266,8 @@ pub(crate) fn check_not_running(
 }
 
 fn take_over(
-    (disk, names): (&mut dyn Disk, &dyn RegionSource),
+    disk: &mut dyn Disk,
+    names: &dyn RegionSource,
     path: &Path,
     activation: Activation,
     log_length: usize,

@@ -55,9 +55,8 @@ impl TestDriver {
             timer_interval: Nanos(1_000_000),
             ..DriverSettings::default()
         };
-        let seeds = (Now::read(), Rng::with_seed(2));
-        let driver =
-            MediaDriver::new(settings, &dir, &FileRegions, seeds, Box::new(|_| false)).unwrap();
+        let (now, rng) = (Now::read(), Rng::with_seed(2));
+        let driver = MediaDriver::new(settings, &dir, &FileRegions, now, rng).unwrap();
         let mut invoker = Invoker::new(
             vec![
                 Box::new(driver.sender),

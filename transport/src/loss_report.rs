@@ -10,7 +10,10 @@ use std::{io, path::Path};
 
 use taranis_runtime::mem::{OutOfRegion, Region, RegionMapper};
 
-use crate::tools::{date, printable};
+use crate::{
+    log::Gap,
+    tools::{date, printable},
+};
 
 /// The name of the loss report file in a driver's directory.
 pub const LOSS_REPORT_FILE: &str = "loss-report.dat";
@@ -154,12 +157,12 @@ impl LossReport {
     }
 
     /// Records the part of a gap that has not been counted yet.
-    pub(crate) fn observe(
-        &mut self,
-        image: &mut ImageLoss,
-        (term_id, term_offset, length): (i32, i32, i32),
-        now_ms: i64,
-    ) {
+    pub(crate) fn observe(&mut self, image: &mut ImageLoss, gap: Gap, now_ms: i64) {
+        let Gap {
+            term_id,
+            term_offset,
+            length,
+        } = gap;
         let end = term_offset + length;
         let from = match image.counted {
             Some((term, counted)) if term == term_id => counted.max(term_offset),

@@ -138,7 +138,8 @@ pub(super) fn end_before(
     directory: &Path,
     recording: &Recording,
     files: &SegmentFiles,
-    (before, checksum): (i64, Option<Checksum>),
+    before: i64,
+    checksum: Option<Checksum>,
 ) -> io::Result<Option<Loss>> {
     let (geometry, start) = (&recording.geometry, recording.start_position);
     let marks = FrameExpectations::of(recording, checksum).after_power_failure(disk, directory);
@@ -163,7 +164,7 @@ pub(super) fn end_before(
         }
         let mut found =
             Window::new(disk, &path).frames(geometry, from, length, &unwritten, marks)?;
-        trust_if_continued(&mut found, disk, directory, recording, (files, base))?;
+        trust_if_continued(&mut found, disk, directory, recording, files, base)?;
         if let Some(loss) = Loss::in_segment(&found, path, base, length) {
             return Ok(Some(loss));
         }
@@ -179,7 +180,8 @@ pub(super) fn end_of_stopped(
     directory: &Path,
     recording: &Recording,
     files: &SegmentFiles,
-    (stop, checksum): (i64, Option<Checksum>),
+    stop: i64,
+    checksum: Option<Checksum>,
 ) -> io::Result<Option<Loss>> {
     let (geometry, start) = (&recording.geometry, recording.start_position);
     let marks = FrameExpectations::of(recording, checksum).after_power_failure(disk, directory);
@@ -196,7 +198,7 @@ pub(super) fn end_of_stopped(
         let unwritten = UnwrittenRanges::of_short(disk, &path, there, limit)?;
         let mut found =
             Window::new(disk, &path).frames(geometry, from, limit, &unwritten, marks)?;
-        trust_if_continued(&mut found, disk, directory, recording, (files, base))?;
+        trust_if_continued(&mut found, disk, directory, recording, files, base)?;
         if let Some(loss) = Loss::in_segment(&found, path, base, limit) {
             return Ok(Some(loss));
         }
@@ -211,7 +213,8 @@ fn trust_if_continued(
     disk: &dyn Disk,
     directory: &Path,
     recording: &Recording,
-    (files, base): (&SegmentFiles, i64),
+    files: &SegmentFiles,
+    base: i64,
 ) -> io::Result<()> {
     let geometry = &recording.geometry;
     let next = geometry.next_base(base);

@@ -203,7 +203,8 @@ pub(super) fn wrong_frames(
     disk: &dyn Disk,
     path: &Path,
     geometry: &Geometry,
-    (from, end): (SegmentPlace, i64),
+    from: SegmentPlace,
+    end: i64,
 ) -> io::Result<Vec<Range<i64>>> {
     let (mut file, mut offset, mut wrong) = (Window::new(disk, path), from.offset, Vec::new());
     file.tolerates_damage = true;
@@ -376,7 +377,7 @@ impl<'a> Window<'a> {
                 let may_be_plain = !marks.has_checksums && last_checksum != Some(frame.session_id);
                 if !is_right
                     && may_have_checksum
-                    && self.is_torn(&frame, may_be_plain, (from.base, geometry))?
+                    && self.is_torn(&frame, may_be_plain, from.base, geometry)?
                 {
                     break;
                 }
@@ -456,7 +457,8 @@ impl<'a> Window<'a> {
         &mut self,
         frame: &FrameAt,
         may_be_plain: bool,
-        (base, geometry): (i64, &Geometry),
+        base: i64,
+        geometry: &Geometry,
     ) -> io::Result<bool> {
         if self.has_any_checksum(frame)? {
             return Ok(false);

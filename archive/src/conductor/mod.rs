@@ -56,7 +56,7 @@ mod subscriptions;
 
 pub use counters::{RECORDINGS_MAX, REFUSES_RECORDINGS};
 pub use owner::expect_owner;
-pub use setup::{ArchiveSetup, SetupError};
+pub use setup::{ArchiveConfig, ArchiveSetup, SetupError};
 
 pub use crate::{
     mark::ArchiveMarkError,

@@ -91,7 +91,7 @@ impl Replications {
         let now = services.now;
         let connect = Connect::new(context, &services.aeron, now).map_err(Refusal::generic)?;
         let connect = connect.with_credentials(request.encoded_credentials.to_vec());
-        let session = ReplicationSession::new((id, client_request.session_id), order, connect, now);
+        let session = ReplicationSession::new(id, client_request.session_id, order, connect, now);
         self.replications.push(Replication {
             session,
             overlap_read: None,
@@ -317,8 +317,9 @@ impl Replication {
                     }
                     store.edit(id, |catalog| catalog.replaced(id, source.empty_copy()))?
                 } else {
-                    let (copy, directory) = ((destination, stop), &services.context.dir);
-                    self.overlap_read = OverlapRead::new(order, &source, copy, directory);
+                    let directory = &services.context.dir;
+                    self.overlap_read =
+                        OverlapRead::new(order, &source, destination, stop, directory);
                     copying.position = stop;
                     store.mark()
                 }

@@ -106,7 +106,8 @@ impl Sessions {
         &mut self,
         NewSession { id, request, image }: NewSession<'_>,
         settings: &ArchiveSettings,
-        (aeron, archive_id): (&Aeron, i64),
+        aeron: &Aeron,
+        archive_id: i64,
         now: Now,
     ) -> Result<(), String> {
         refusal_reason((self.owner)().as_deref(), request.response_channel).map_or(Ok(()), Err)?;

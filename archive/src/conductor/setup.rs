@@ -43,6 +43,16 @@ use crate::{
     worker::Link,
 };
 
+/// The whole configuration of an archive.
+pub struct ArchiveConfig {
+    /// How and where it stores recordings.
+    pub storage: Context,
+    /// Its channels, limits, timeouts and threading mode.
+    pub server: ArchiveSettings,
+    /// How it connects to its media driver.
+    pub client: client::Context,
+}
+
 /// An archive that is ready to start, with its settings and the state recovered from disk.
 pub struct ArchiveSetup {
     pub(super) context: Context,
@@ -120,18 +130,23 @@ impl ArchiveSetup {
     /// Takes over the archive directory, opens the catalog and gives every interrupted recording a
     /// stop position. This blocks, so call it before the first duty cycle.
     ///
-    /// `owners` identifies this process and the previous holders of the directory's lock.
+    /// `owner` identifies this process, and `previous` the previous holders of the directory's lock.
     ///
     /// # Errors
     /// [`SetupError`]. The directory is then released again.
     pub fn open(
-        (context, settings): (Context, ArchiveSettings),
-        client: client::Context,
+        config: ArchiveConfig,
         disk: &mut dyn Disk,
         names: &Arc<dyn RegionSource>,
         now: Now,
-        owners: (Owner, Predecessors),
+        owner: Owner,
+        previous: Predecessors,
     ) -> Result<Self, SetupError> {
+        let ArchiveConfig {
+            storage: context,
+            server: settings,
+            client,
+        } = config;
         if settings.recording_events_enabled && settings.recording_events_channel.is_empty() {
             return Err(SetupError::NoEventsChannel);
         }
@@ -140,7 +155,7 @@ impl ArchiveSetup {
         // Check the catalog's format before opening the mark file. Both reject an old format, but
         // only the catalog's error says how to convert it.
         catalog::setup::must_not_be_old(disk, directory)?;
-        let activation = mark::activation(owners);
+        let activation = mark::activation(owner, previous);
         let marked_ms = mark::last_start_ms(disk, names.as_ref(), directory);
         let mark = ArchiveMark::activate(
             disk,
@@ -151,7 +166,7 @@ impl ArchiveSetup {
             activation,
         )?;
         let scrub_progress = ScrubProgress::load(disk, directory);
-        let recovered = LastRun::take_over(disk, directory, marked_ms, owners.0.start_ms)
+        let recovered = LastRun::take_over(disk, directory, marked_ms, owner.start_ms)
             .map_err(SetupError::from)
             .and_then(|last| recover(&context, last, disk, names.as_ref(), now));
         match recovered {

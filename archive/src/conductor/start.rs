@@ -195,9 +195,15 @@ impl Starting {
     ) -> Result<Step, StartFailed> {
         let setup = self.setup();
         let (context, settings, catalog) = (&setup.context, &setup.settings, &setup.catalog);
-        let (durability, opened) = (context.catalog_durability(), (token, catalog.end()));
-        let file = CatalogFile::adopt(context.dir.clone(), opened, durability, FileOps::of(cycle))
-            .map_err(|full| StartFailed::step(FILE_NAME, full))?;
+        let (durability, end) = (context.catalog_durability(), catalog.end());
+        let file = CatalogFile::adopt(
+            context.dir.clone(),
+            token,
+            end,
+            durability,
+            FileOps::of(cycle),
+        )
+        .map_err(|full| StartFailed::step(FILE_NAME, full))?;
         let remote = (settings.control_channel.clone(), settings.control_stream_id);
         let local = (
             settings.local_control_channel.clone(),

@@ -150,7 +150,7 @@ impl Session for ReplaySession {
                 self.opened(base, completion.outcome, files).err()
             }
             Segment::Reading { base, file, reads } if reads.include(completion.ticket) => {
-                self.was_read((base, file), reads, &completion).err()
+                self.was_read(base, file, reads, &completion).err()
             }
             _ => return Some(completion),
         };
@@ -333,7 +333,7 @@ impl ReplaySession {
                 files.release(file);
                 self.segment = Segment::Closed;
             }
-            Segment::Open { file, .. } => return self.read_on(length, (base, file), files),
+            Segment::Open { file, .. } => return self.read_on(length, base, file, files),
             Segment::Opening { .. } | Segment::Reading { .. } => return Ok(0),
         }
         Ok(1)
@@ -389,7 +389,8 @@ impl ReplaySession {
     fn read_on(
         &mut self,
         length: usize,
-        (base, file): (i64, File),
+        base: i64,
+        file: File,
         files: &mut FileOps,
     ) -> Result<usize, ReplayEnd> {
         let at = (self.position - base).cast_unsigned();
@@ -461,7 +462,8 @@ impl ReplaySession {
 
     fn was_read(
         &mut self,
-        (base, file): (i64, File),
+        base: i64,
+        file: File,
         mut reads: Reads,
         completion: &Completion,
     ) -> Result<(), ReplayEnd> {

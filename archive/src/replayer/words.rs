@@ -61,7 +61,7 @@ impl ReplayAtomics {
     }
 
     /// Sets the readable position, and returns whether it has changed.
-    pub(crate) fn set_readable(&self, (position, is_final): (i64, bool)) -> bool {
+    pub(crate) fn set_readable(&self, position: i64, is_final: bool) -> bool {
         let word = if is_final { !position } else { position };
         let has_changed = self.readable.load_relaxed() != word;
         if has_changed {

@@ -98,7 +98,8 @@ impl OverlapRead {
     pub(crate) fn new(
         order: &ReplicationOrder,
         source: &Recording,
-        (copy, end): (&Recording, i64),
+        copy: &Recording,
+        end: i64,
         directory: &Path,
     ) -> Option<Self> {
         // A source that stops before the copy refuses the replay anyway. One that stops with it is in sync

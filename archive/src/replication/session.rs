@@ -120,7 +120,8 @@ fn connection_failure(error: &ArchiveError) -> Refusal {
 
 impl ReplicationSession {
     pub(crate) fn new(
-        (id, control_session_id): (i64, i64),
+        id: i64,
+        control_session_id: i64,
         order: ReplicationOrder,
         connect: Connect,
         now: Now,

@@ -119,7 +119,8 @@ pub(crate) fn confirms(
 pub(crate) fn first_mismatch(
     disk: &dyn Disk,
     directory: &Path,
-    (segment, bytes): (SegmentName, &[u8]),
+    segment: SegmentName,
+    bytes: &[u8],
     range: Range<i64>,
 ) -> Option<i64> {
     let words = words(disk, directory, segment, &range).ok()??;

@@ -51,8 +51,8 @@ pub fn migrate(
         Err(problem) => Err(problem),
     };
     let new = new.map_err(|problem| CatalogError::Bad { path, problem })?;
-    if let Some(owners) = owners {
-        check_not_running(disk, names, directory, owners)?;
+    if let Some((owner, previous)) = owners {
+        check_not_running(disk, names, directory, owner, previous)?;
         let mark = mark::path_of(disk, directory).map_err(at(directory))?;
         set_version(disk, &mark).map_err(at(&mark))?;
         // Replace the catalog last, because its version shows whether the conversion is

@@ -113,14 +113,14 @@ impl<'a> ArchiveTool<'a> {
         })
     }
 
-    /// Reads the catalog again and enables writing. `owners` identifies the caller, which must hold
-    /// the directory's lock, and the lock's previous holders.
+    /// Reads the catalog again and enables writing. `owner` identifies the caller, which must hold
+    /// the directory's lock, and `previous` the lock's previous holders.
     ///
     /// # Errors
     /// [`ToolError::Live`] if an archive that does not use the lock is running, or
     /// [`ToolError::File`].
-    pub fn take_over(self, owners: (Owner, Predecessors)) -> Result<Self, ToolError> {
-        check_not_running(self.disk, self.names, &self.directory, owners)?;
+    pub fn take_over(self, owner: Owner, previous: Predecessors) -> Result<Self, ToolError> {
+        check_not_running(self.disk, self.names, &self.directory, owner, previous)?;
         let mut tool = Self::open(self.disk, self.names, &self.directory)?;
         migration::finish_all(tool.disk, &tool.directory, &mut tool.catalog)
             .map_err(at(&tool.directory))?;

@@ -37,13 +37,14 @@ pub(super) struct WorkerAgent<S> {
 impl<S: Session> WorkerAgent<S> {
     pub(super) fn new(
         commands: Receiver<Command<S>>,
-        back: (Sender<Box<S>>, Presence),
+        back: Sender<Box<S>>,
+        presence: Presence,
         late_failures: Word64,
     ) -> Self {
         Self {
             worker: Worker::new(),
             commands,
-            back: Some(back),
+            back: Some((back, presence)),
             deadline_ns: i64::MAX,
             late_failures,
         }

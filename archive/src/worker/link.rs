@@ -91,7 +91,7 @@ impl<S: Session> Link<S> {
         let (commands, untaken) = bounded(QUEUE_LENGTH);
         let (back, over) = bounded(QUEUE_LENGTH);
         let (presence, theirs) = Presence::pair();
-        let agent = WorkerAgent::new(untaken.clone(), (back, theirs), self.late_failures.clone());
+        let agent = WorkerAgent::new(untaken.clone(), back, theirs, self.late_failures.clone());
         self.agent = Some(Queues {
             unsent: VecDeque::new(),
             commands,

@@ -243,8 +243,13 @@ fn adopted() -> (CatalogFile, HeldQueues) {
 fn adopted_with(durability: Durability) -> (CatalogFile, HeldQueues) {
     let mut queues = HeldQueues::new();
     let token = HeldQueues::token(FileAccess::Buffered, 0);
-    let opened = (token, HEADER_LENGTH);
-    let file = CatalogFile::adopt(DIRECTORY.into(), opened, durability, &mut queues.files);
+    let file = CatalogFile::adopt(
+        DIRECTORY.into(),
+        token,
+        HEADER_LENGTH,
+        durability,
+        &mut queues.files,
+    );
     queues.take_file_ops();
     (file.unwrap(), queues)
 }
@@ -489,9 +494,9 @@ impl Agent for Editor {
         for completion in completions {
             match (&mut self.file, completion.outcome) {
                 (None, Outcome::File(token)) => {
-                    let opened = (token, self.catalog.end());
+                    let end = self.catalog.end();
                     let (directory, taken) = (self.directory.clone(), Durability::Taken);
-                    let file = CatalogFile::adopt(directory, opened, taken, FileOps::of(cycle));
+                    let file = CatalogFile::adopt(directory, token, end, taken, FileOps::of(cycle));
                     self.file = Some(file.unwrap());
                 }
                 (Some(file), outcome) => {

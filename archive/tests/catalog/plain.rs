@@ -131,8 +131,9 @@ impl Recorder {
         };
         let directory = self.plan.settings.directory.clone();
         let durability = self.plan.settings.durability;
-        let opened = (token, self.catalog.end());
-        let file = CatalogFile::adopt(directory, opened, durability, FileOps::of(cycle)).unwrap();
+        let end = self.catalog.end();
+        let file =
+            CatalogFile::adopt(directory, token, end, durability, FileOps::of(cycle)).unwrap();
         self.file = Some(file);
         let (id, changes) = self.catalog.added(self.plan.new.clone()).unwrap();
         self.stage(changes);

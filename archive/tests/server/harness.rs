@@ -8,7 +8,7 @@ use std::{
 use taranis_archive::{
     checksum::Checksum,
     client::{Archive, ArchiveContext},
-    conductor::{ArchiveSettings, ArchiveSetup, SetupError},
+    conductor::{ArchiveConfig, ArchiveSettings, ArchiveSetup, SetupError},
     context::Context as Storage,
 };
 use taranis_runtime::{
@@ -38,7 +38,8 @@ pub(crate) use taranis_runtime::testing::{TIMEOUT, until};
 pub(crate) struct OurNode {
     pub(crate) driver_dir: PathBuf,
     pub(crate) control_channel: String,
-    settings: (Storage, ArchiveSettings),
+    storage: Storage,
+    settings: ArchiveSettings,
     driver: Option<Runners>,
     archive: Option<Runners>,
     _shm: FreshDir,
@@ -86,7 +87,8 @@ impl OurNode {
         let mut node = Self {
             driver_dir,
             control_channel,
-            settings: (storage, settings),
+            storage,
+            settings,
             driver: Some(driver),
             archive: None,
             _shm: shm,
@@ -97,14 +99,20 @@ impl OurNode {
     }
 
     pub(crate) fn start_archive(&mut self) {
-        let settings = self.settings.clone();
-        self.archive = Some(run_archive(&self.driver_dir, settings, plain()));
+        let (storage, settings) = (self.storage.clone(), self.settings.clone());
+        self.archive = Some(run_archive(&self.driver_dir, storage, settings, plain()));
     }
 
     /// Restarts the archive with this access control.
     pub(crate) fn guard(&mut self, access_control: AccessControl) {
         self.stop_archive();
-        let setup = set_up(&self.driver_dir, self.settings.clone(), false).unwrap();
+        let setup = set_up(
+            &self.driver_dir,
+            self.storage.clone(),
+            self.settings.clone(),
+            false,
+        )
+        .unwrap();
         self.archive = Some(run_setup(
             setup.with_access_control(access_control),
             plain(),
@@ -114,15 +122,15 @@ impl OurNode {
     /// Restarts the archive so that it records and replays with this checksum.
     pub(crate) fn use_checksum(&mut self, checksum: Checksum) {
         self.stop_archive();
-        self.settings.0.record_checksum = Some(checksum);
-        self.settings.0.replay_checksum = Some(checksum);
+        self.storage.record_checksum = Some(checksum);
+        self.storage.replay_checksum = Some(checksum);
         self.start_archive();
     }
 
     /// Restarts the archive with other storage settings.
     pub(crate) fn restart_with(&mut self, change: impl FnOnce(&mut Storage)) {
         self.stop_archive();
-        change(&mut self.settings.0);
+        change(&mut self.storage);
         self.start_archive();
     }
 
@@ -142,16 +150,22 @@ impl OurNode {
 
     /// Runs the archive's setup without starting the archive.
     pub(crate) fn try_archive(&self) -> Result<(), SetupError> {
-        set_up(&self.driver_dir, self.settings.clone(), false).map(drop)
+        set_up(
+            &self.driver_dir,
+            self.storage.clone(),
+            self.settings.clone(),
+            false,
+        )
+        .map(drop)
     }
 
     pub(crate) fn archive_dir(&self) -> &Path {
-        &self.settings.0.dir
+        &self.storage.dir
     }
 
     /// Returns the concatenated segment files of a recording.
     pub(crate) fn bytes_of(&self, recording_id: i64) -> Vec<u8> {
-        segment_bytes(&self.settings.0.dir, recording_id)
+        segment_bytes(&self.storage.dir, recording_id)
     }
 
     pub(crate) fn client(&self) -> Client {
@@ -218,9 +232,8 @@ fn run_encrypted_driver(
     for folder in ["publications", "images"] {
         std::fs::create_dir_all(directory.join(folder)).unwrap();
     }
-    let seeds = (Now::read(), Rng::new());
-    let on_terminate = Box::new(|_: &[u8]| false);
-    let made = MediaDriver::new(settings, directory, &FileRegions, seeds, on_terminate);
+    let (now, rng) = (Now::read(), Rng::new());
+    let made = MediaDriver::new(settings, directory, &FileRegions, now, rng);
     let (mut driver, mut agents) = (made.unwrap(), Vec::<Box<dyn Agent>>::new());
     if let Some(encryption) = encryption {
         let (encrypted, worker) = driver.with_encryption(encryption).unwrap();
@@ -235,10 +248,14 @@ fn run_encrypted_driver(
 
 pub(crate) fn run_archive(
     driver_dir: &Path,
-    settings: (Storage, ArchiveSettings),
+    storage: Storage,
+    settings: ArchiveSettings,
     backend: BackendMaker,
 ) -> Runners {
-    run_setup(set_up(driver_dir, settings, false).unwrap(), backend)
+    run_setup(
+        set_up(driver_dir, storage, settings, false).unwrap(),
+        backend,
+    )
 }
 
 /// Runs each agent on its own thread. The first agent, which records, gets `backend`.
@@ -250,14 +267,14 @@ pub(crate) fn run_setup(setup: ArchiveSetup, backend: BackendMaker) -> Runners {
 
 pub(crate) fn set_up(
     driver_dir: &Path,
-    mut settings: (Storage, ArchiveSettings),
+    storage: Storage,
+    mut settings: ArchiveSettings,
     is_mapped: bool,
 ) -> Result<ArchiveSetup, SetupError> {
     if let Some(mode) = system_environment("AERON_ARCHIVE_THREADING_MODE") {
-        settings.1.set("threading_mode", &mode).unwrap();
+        settings.set("threading_mode", &mode).unwrap();
     }
     let names: Arc<dyn RegionSource> = Arc::new(FileRegions);
-    let context = Context::new(driver_dir);
     let now = Now::read();
     let me = Owner {
         pid: std::process::id(),
@@ -265,9 +282,13 @@ pub(crate) fn set_up(
     };
     // The lock file names a killed archive that held it, so that the new archive need not wait for
     // that one's heartbeat to become stale.
-    let lock = DirectoryLock::acquire(&settings.0.dir, me).unwrap();
-    let owners = (me, lock.previous());
-    let setup = ArchiveSetup::open(settings, context, &mut OsDisk, &names, now, owners)?;
+    let lock = DirectoryLock::acquire(&storage.dir, me).unwrap();
+    let config = ArchiveConfig {
+        storage,
+        server: settings,
+        client: Context::new(driver_dir),
+    };
+    let setup = ArchiveSetup::open(config, &mut OsDisk, &names, now, me, lock.previous())?;
     if is_mapped {
         return setup.with_mapped_recording(&mut OsDisk);
     }

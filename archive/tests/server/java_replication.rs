@@ -65,8 +65,10 @@ fn without_checksums(test: &str) -> OurNode {
 /// the same for both implementations.
 fn copy_in_two(
     archive: &mut Archive<'_>,
-    (src_control_channel, src): (&str, i64),
-    (middle, end): (i64, i64),
+    src_control_channel: &str,
+    src: i64,
+    middle: i64,
+    end: i64,
 ) -> i64 {
     let half = Replication {
         stop_position: middle,
@@ -117,8 +119,7 @@ fn a_java_archives_recording_is_copied_to_ours_to_the_byte() {
 
     let mut client = ours.client();
     let mut archive = Archive::connect(&mut client, ours.context()).unwrap();
-    let source = (java.control_channel.as_str(), src);
-    let dst = copy_in_two(&mut archive, source, (middle, end));
+    let dst = copy_in_two(&mut archive, &java.control_channel, src, middle, end);
     assert_eq!(
         ours.bytes_of(dst),
         segment_bytes(&java.archive_dir(), src),
@@ -143,8 +144,7 @@ fn our_recording_is_copied_to_a_java_archive_to_the_byte() {
 
     let mut client = java.client();
     let mut archive = Archive::connect(&mut client, java.context()).unwrap();
-    let source = (ours.control_channel.as_str(), src);
-    let dst = copy_in_two(&mut archive, source, (middle, end));
+    let dst = copy_in_two(&mut archive, &ours.control_channel, src, middle, end);
     assert_eq!(
         segment_bytes(&java.archive_dir(), dst),
         ours.bytes_of(src),
@@ -200,8 +200,12 @@ fn our_archive_merges_with_the_live_stream_of_a_java_node() {
     let mut src_archive = Archive::connect(&mut feeder, java.context()).unwrap();
     let mut client = ours.client();
     let mut archive = Archive::connect(&mut client, ours.context()).unwrap();
-    let from = (&mut src_archive, java.control_channel.as_str());
-    let (src, dst, bytes) = merge(from, &mut application, &mut archive);
+    let (src, dst, bytes) = merge(
+        &mut src_archive,
+        &java.control_channel,
+        &mut application,
+        &mut archive,
+    );
     assert_eq!(
         ours.bytes_of(dst),
         segment_bytes(&java.archive_dir(), src),
@@ -224,8 +228,12 @@ fn a_java_archive_merges_with_the_live_stream_of_our_node() {
     let mut src_archive = Archive::connect(&mut feeder, ours.context()).unwrap();
     let mut client = java.client();
     let mut archive = Archive::connect(&mut client, java.context()).unwrap();
-    let from = (&mut src_archive, ours.control_channel.as_str());
-    let (src, dst, bytes) = merge(from, &mut application, &mut archive);
+    let (src, dst, bytes) = merge(
+        &mut src_archive,
+        &ours.control_channel,
+        &mut application,
+        &mut archive,
+    );
     assert_eq!(
         segment_bytes(&java.archive_dir(), dst),
         ours.bytes_of(src),

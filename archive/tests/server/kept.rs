@@ -57,7 +57,7 @@ fn listed(archive: &mut Archive<'_>) -> Vec<(i64, i32, i64)> {
         .collect()
 }
 
-fn replay(archive: &mut Archive<'_>, (id, stream_id, messages, end): (i64, i32, usize, i64)) {
+fn replay(archive: &mut Archive<'_>, id: i64, stream_id: i32, messages: usize, end: i64) {
     let replay = Replay {
         recording_id: id,
         position: 0,
@@ -96,8 +96,7 @@ fn assert_opens_whole(packed: &[u8], recordings: &[(i64, i32, usize, i64)]) {
     let (disk, shm) = (FreshDir::on_disk("kept"), FreshDir::in_shm("kept"));
     let storage = unpack(packed, &disk, Bytes(256 << 10));
     let _driver = run_driver(shm.path(), DriverSettings::default());
-    let settings = (storage, ArchiveSettings::default());
-    let _archive = run_archive(shm.path(), settings, plain());
+    let _archive = run_archive(shm.path(), storage, ArchiveSettings::default(), plain());
     assert_serves(shm.path(), recordings);
 }
 
@@ -108,11 +107,11 @@ fn assert_serves(driver: &Path, recordings: &[(i64, i32, usize, i64)]) {
         .iter()
         .map(|&(id, stream_id, _, end)| (id, stream_id, end));
     assert_eq!(listed(&mut archive), expected.collect::<Vec<_>>());
-    for recording in recordings
+    for &(id, stream_id, messages, end) in recordings
         .iter()
         .filter(|(_, _, messages, _)| *messages > 0)
     {
-        replay(&mut archive, *recording);
+        replay(&mut archive, id, stream_id, messages, end);
     }
 }
 
@@ -132,7 +131,7 @@ fn an_archive_of_957d1fb2_is_opened_whole_and_its_checksums_find_damage() {
     let (disk, shm) = (FreshDir::on_disk("kept-4"), FreshDir::in_shm("kept-4"));
     let storage = unpack(FORMAT_4, &disk, Bytes(64 << 10));
     let _driver = run_driver(shm.path(), DriverSettings::default());
-    let mut setup = set_up(shm.path(), (storage, ArchiveSettings::default()), false).unwrap();
+    let mut setup = set_up(shm.path(), storage, ArchiveSettings::default(), false).unwrap();
     let (interval_ns, rate) = (0, 1 << 20);
     setup.enable_checksums(ScrubSettings { interval_ns, rate });
     let _archive = run_setup(setup, plain());
@@ -248,11 +247,8 @@ fn what_8ae8805c_has_cut_off_stays_saved() {
 fn assert_verifies(directory: &Path, recordings: &[(i64, i32, usize, i64)]) {
     let shm = FreshDir::in_shm("kept-8");
     let _driver = run_driver(shm.path(), DriverSettings::default());
-    let settings = (
-        storage(directory, Bytes(256 << 10)),
-        ArchiveSettings::default(),
-    );
-    let mut setup = set_up(shm.path(), settings, false).unwrap();
+    let storage = storage(directory, Bytes(256 << 10));
+    let mut setup = set_up(shm.path(), storage, ArchiveSettings::default(), false).unwrap();
     let (interval_ns, rate) = (0, 1 << 20);
     setup.enable_checksums(ScrubSettings { interval_ns, rate });
     let _archive = run_setup(setup, plain());

@@ -70,7 +70,7 @@ fn child_that_runs_a_node() {
         low_storage_space_threshold: Bytes(0),
         ..ArchiveSettings::default()
     };
-    let setup = set_up(&driver, (storage, settings), mode.starts_with("mapped"));
+    let setup = set_up(&driver, storage, settings, mode.starts_with("mapped"));
     let mut setup = setup.unwrap();
     if mode.ends_with("-sums") {
         let (interval_ns, rate) = (0, 1 << 20);

@@ -104,12 +104,7 @@ fn mapped_recording_is_refused_unless_writes_are_buffered_and_unsynced() {
             write_mode,
             ..Storage::default()
         };
-        set_up(
-            disk.path(),
-            (storage, ArchiveSettings::default()),
-            is_mapped,
-        )
-        .map(drop)
+        set_up(disk.path(), storage, ArchiveSettings::default(), is_mapped).map(drop)
     };
     let note = disk.join("mapped-recording.note");
     for (level, mode, beginning) in [

@@ -57,7 +57,7 @@ fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
         start_ms: Now::read().epoch_ms(),
     };
     let tool = ArchiveTool::open(&mut disk, &FileRegions, node.archive_dir()).unwrap();
-    let mut tool = tool.take_over((me, Predecessors::default())).unwrap();
+    let mut tool = tool.take_over(me, Predecessors::default()).unwrap();
     // Remove all recordings but the last. There may be more than two, because the first stream is
     // recorded again if the driver has not yet seen it end when the second recording starts.
     for id in first..last {

@@ -45,7 +45,8 @@ fn reader(
 fn follow(
     publication: &mut ExclusivePublication,
     mut unsent: Range<usize>,
-    (reader, read): (&mut PersistentSubscription, &mut usize),
+    reader: &mut PersistentSubscription,
+    read: &mut usize,
 ) {
     until("the reader is live, and has all messages", || {
         while !unsent.is_empty() && publication.offer(&message(unsent.start)).is_ok() {
@@ -65,7 +66,9 @@ fn restart_twice(
     client: impl Fn() -> Client,
     context: &ArchiveContext,
     name: &str,
-    (channel, live, location): (&str, &str, SourceLocation),
+    channel: &str,
+    live: &str,
+    location: SourceLocation,
 ) {
     let (application, mut read) = (client(), 0);
     let mut early = reader(&application, context.clone(), name, live);
@@ -93,12 +96,13 @@ fn restart_twice(
         follow(
             &mut publication,
             run * 200..(run + 1) * 200,
-            (&mut early, &mut read),
+            &mut early,
+            &mut read,
         );
         position = publication.position();
         if run == 2 {
             let mut late = reader(&application, context.clone(), name, live);
-            follow(&mut publication, 600..600, (&mut late, &mut 0));
+            follow(&mut publication, 600..600, &mut late, &mut 0);
         }
     }
     let alias = format!("alias={name}");
@@ -114,12 +118,12 @@ fn restart_twice(
 }
 
 fn restart_on_each_channel(client: impl Fn() -> Client, context: &ArchiveContext) {
-    restart_twice(&client, context, "ipc", (IPC, "aeron:ipc", Local));
+    restart_twice(&client, context, "ipc", IPC, "aeron:ipc", Local);
     for (name, location) in [("local", Local), ("remote", Remote)] {
         let control = format!("control=127.0.0.1:{}", free_ports(1)[0]);
         let cast = format!("aeron:udp?{control}|control-mode=dynamic|term-length=64k|mtu=1024");
         let live = format!("aeron:udp?endpoint=127.0.0.1:0|{control}");
-        restart_twice(&client, context, name, (&cast, &live, location));
+        restart_twice(&client, context, name, &cast, &live, location);
     }
 }
 

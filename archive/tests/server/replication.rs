@@ -380,7 +380,8 @@ fn a_tagged_replication_behaves_like_an_untagged_one() {
 /// Replicates an active recording until it merges with the live stream, and then publishes more
 /// messages.
 pub(crate) fn merge(
-    (src_archive, src_control_channel): (&mut Archive<'_>, &str),
+    src_archive: &mut Archive<'_>,
+    src_control_channel: &str,
     application: &mut Client,
     archive: &mut Archive<'_>,
 ) -> (i64, i64, i64) {
@@ -450,8 +451,12 @@ fn a_replication_merges_with_the_live_stream_and_the_recording_continues() {
     let mut src_archive = Archive::connect(&mut feeder, source.context()).unwrap();
     let mut client = copier.client();
     let mut archive = Archive::connect(&mut client, copier.context()).unwrap();
-    let from = (&mut src_archive, source.control_channel.as_str());
-    let (src, dst, _) = merge(from, &mut application, &mut archive);
+    let (src, dst, _) = merge(
+        &mut src_archive,
+        &source.control_channel,
+        &mut application,
+        &mut archive,
+    );
     assert_eq!(copier.bytes_of(dst), source.bytes_of(src));
     archive.close();
     src_archive.close();

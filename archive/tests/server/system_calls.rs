@@ -54,8 +54,8 @@ fn child_that_records() {
     let shm = FreshDir::in_shm("traced");
     let _driver = run_driver(shm.path(), DriverSettings::default());
     let start = || {
-        let settings = (storage.clone(), ArchiveSettings::default());
-        run_archive(shm.path(), settings, backend())
+        let settings = ArchiveSettings::default();
+        run_archive(shm.path(), storage.clone(), settings, backend())
     };
     let first = start();
     let stop = record(shm.path(), None);

@@ -24,7 +24,8 @@ fn world() -> World {
 
 fn connect(
     world: &mut World,
-    (channel, credentials): (&str, &str),
+    channel: &str,
+    credentials: &str,
     adjust: fn(Connect) -> Connect,
 ) -> Result<Session, ArchiveError> {
     let context = ArchiveContext {
@@ -48,11 +49,11 @@ fn assert_refused<T>(outcome: Result<T, ArchiveError>) {
 #[test]
 fn a_client_presents_credentials_over_a_network_only_on_a_channel_that_is_plain_on_purpose() {
     let mut world = world();
-    assert_refused(connect(&mut world, (NETWORK, LOGIN), |it| it));
+    assert_refused(connect(&mut world, NETWORK, LOGIN, |it| it));
     let supplied = |it: Connect| it.with_supplier(Box::new(Vec::new()));
-    assert_refused(connect(&mut world, (NETWORK, ""), supplied));
+    assert_refused(connect(&mut world, NETWORK, "", supplied));
     let plain = format!("{NETWORK}|ats=false");
-    connect(&mut world, (&plain, LOGIN), |it| it).unwrap();
+    connect(&mut world, &plain, LOGIN, |it| it).unwrap();
 }
 
 #[test]
@@ -71,7 +72,7 @@ fn the_credentials_of_a_replication_reach_neither_archive_over_a_plain_network()
         encoded_credentials: LOGIN.as_bytes(),
         ..ReplicationOptions::default()
     };
-    let mut remote = connect(&mut world, (NETWORK, ""), |it| it).unwrap();
+    let mut remote = connect(&mut world, NETWORK, "", |it| it).unwrap();
     assert_refused(remote.replicate_with(&replication, &options));
 
     let id = world.ask(|session| session.replicate_with(&replication, &options));

@@ -78,7 +78,7 @@ impl World {
 
     /// Replays a whole recording, and asserts that the original and the extension's messages arrive
     /// once and in order.
-    fn must_replay(&mut self, stream_id: i32, (recording_id, end): (i64, i64)) {
+    fn must_replay(&mut self, stream_id: i32, recording_id: i64, end: i64) {
         let handlers = ImageHandlers::default();
         let (channel, replay_stream) = REPLAYS;
         let pending = self
@@ -153,8 +153,8 @@ fn two_streams_of_one_channel_are_extended_side_by_side() {
     });
     let mut streams = STREAMS.into_iter();
     let stopped = extended.map(|live| world.end(live, streams.next().unwrap(), MESSAGES));
-    for (stream, recording) in STREAMS.into_iter().zip(stopped) {
-        world.must_replay(stream, recording);
+    for (stream, (id, end)) in STREAMS.into_iter().zip(stopped) {
+        world.must_replay(stream, id, end);
     }
 
     let (id, end) = stopped[0];

@@ -5,7 +5,7 @@ use std::path::Path;
 use taranis_archive::{
     client::{ArchiveContext, Connect, Session},
     conductor::{
-        ArchiveSettings, ArchiveSetup,
+        ArchiveConfig, ArchiveSettings, ArchiveSetup,
         inspector::{RecoveredEnd, RepairLink, Report, ScrubSettings},
     },
     context::Context as Storage,
@@ -36,10 +36,9 @@ pub(crate) fn start_driver(simulation: &mut Simulation, host: HostId) -> (Proces
     };
     let mut hold = None;
     let process = simulation.start("driver", host, |place| {
-        let seeds = (place.now(), place.rng());
+        let (now, rng) = (place.now(), place.rng());
         let names = place.name_source();
-        let on_terminate = Box::new(|_: &[u8]| false);
-        let driver = MediaDriver::new(settings, Path::new(AERON), &*names, seeds, on_terminate);
+        let driver = MediaDriver::new(settings, Path::new(AERON), &*names, now, rng);
         let driver = driver.unwrap();
         hold = Some(SendHold::of(&driver.sender));
         let agents: Vec<Box<dyn Agent>> = vec![
@@ -72,22 +71,28 @@ fn next_owner(
     (me, previous)
 }
 
+/// Returns the configuration of an archive on the simulated driver.
+pub(crate) fn archive_config(storage: &Storage, settings: &ArchiveSettings) -> ArchiveConfig {
+    ArchiveConfig {
+        storage: storage.clone(),
+        server: settings.clone(),
+        client: client::Context::new(AERON),
+    }
+}
+
 /// Runs an archive's recovery for at most this many changes of files, and returns whether it has finished.
 pub(crate) fn recover_partly(
     simulation: &mut Simulation,
     host: HostId,
-    both: (Storage, ArchiveSettings),
+    config: ArchiveConfig,
     previous_owners: &mut Vec<Owner>,
     changes: usize,
 ) -> bool {
-    let owners = next_owner(simulation, host, previous_owners);
+    let (owner, previous) = next_owner(simulation, host, previous_owners);
     let place = simulation.place("recovery", host);
     let (names, now, mut disk) = (place.name_source(), place.now(), place.disk());
-    let (context, mut disk) = (
-        client::Context::new(AERON),
-        FailingDisk(&mut *disk, changes),
-    );
-    ArchiveSetup::open(both, context, &mut disk, &names, now, owners).is_ok()
+    let mut disk = FailingDisk(&mut *disk, changes);
+    ArchiveSetup::open(config, &mut disk, &names, now, owner, previous).is_ok()
 }
 
 /// What a node gives its archive beside the settings.
@@ -103,7 +108,7 @@ pub(crate) struct Extras<'a> {
 pub(crate) fn start_archive(
     simulation: &mut Simulation,
     host: HostId,
-    (storage, settings): (&Storage, &ArchiveSettings),
+    config: ArchiveConfig,
     previous_owners: &mut Vec<Owner>,
     Extras {
         scrub_rate,
@@ -111,13 +116,11 @@ pub(crate) fn start_archive(
         send_hold,
     }: Extras<'_>,
 ) -> (ProcessId, Vec<RecoveredEnd>) {
-    let owners = next_owner(simulation, host, previous_owners);
+    let (owner, previous) = next_owner(simulation, host, previous_owners);
     let mut ends = Vec::new();
     let process = simulation.start("archive", host, |place| {
-        let both = (storage.clone(), settings.clone());
-        let context = client::Context::new(AERON);
         let (names, now) = (place.name_source(), place.now());
-        let setup = ArchiveSetup::open(both, context, &mut *place.disk(), &names, now, owners);
+        let setup = ArchiveSetup::open(config, &mut *place.disk(), &names, now, owner, previous);
         let mut setup = setup.unwrap();
         if let Some(hold) = send_hold {
             setup.stop_with_driver(hold);
@@ -166,7 +169,8 @@ pub(crate) fn connect_client(
 pub(crate) fn connect_archive(
     simulation: &mut Simulation,
     host: HostId,
-    (aeron, conductor): (&Aeron, &mut ClientConductor),
+    aeron: &Aeron,
+    conductor: &mut ClientConductor,
     response_channel: &str,
 ) -> Session {
     let context = ArchiveContext {

@@ -131,6 +131,21 @@ enum Loss {
     Truncation,
 }
 
+/// How a recording loses its end, and whether its extension has the same session id.
+#[derive(Clone, Copy, Debug)]
+struct Interruption {
+    loss: Loss,
+    keeps_session_id: bool,
+}
+
+/// The numbers of messages that a recording keeps, loses, and gains by its extension.
+#[derive(Clone, Copy, Debug)]
+struct MessageCounts {
+    kept: usize,
+    lost: usize,
+    added: usize,
+}
+
 /// Replaces a reader by one that starts from the text of its cursor.
 fn restart(world: &World, reader: Reader) -> Reader {
     let text = reader.0.cursor().unwrap().to_string();
@@ -145,11 +160,17 @@ fn restart(world: &World, reader: Reader) -> Reader {
 /// of an extension.
 fn resume(
     seed: u64,
-    (loss, keeps_session_id): (Loss, bool),
-    (old, new): (Run, Run),
-    [kept, lost, added]: [usize; 3],
+    interruption: Interruption,
+    old: Run,
+    new: Run,
+    counts: MessageCounts,
     is_restarted: bool,
 ) -> Result<(), PersistentError> {
+    let Interruption {
+        loss,
+        keeps_session_id,
+    } = interruption;
+    let MessageCounts { kept, lost, added } = counts;
     let mut world = World::with_long_idle(seed);
     let (mut publication, _, subscription_id) = world.record();
     let session_id = keeps_session_id.then_some(publication.session_id());
@@ -199,9 +220,16 @@ fn a_persistent_reader_goes_on_only_if_the_recording_continues_what_it_has_read(
             lengths: [1, 1, 300, 3_000][rng.usize(..4)],
         });
         let lost = if seed % 4 == 0 { 0 } else { rng.usize(1..9) };
-        let counts = [rng.usize(1..120), lost, rng.usize(1..40)];
-        let how = (loss, rng.bool());
-        let outcome = resume(seed, how, (old, new), counts, seed >= 96);
+        let counts = MessageCounts {
+            kept: rng.usize(1..120),
+            lost,
+            added: rng.usize(1..40),
+        };
+        let how = Interruption {
+            loss,
+            keeps_session_id: rng.bool(),
+        };
+        let outcome = resume(seed, how, old, new, counts, seed >= 96);
         let case = format!("{seed} {how:?} {old:?} {new:?} {counts:?}: {outcome:?}");
         match outcome {
             Err(PersistentError::InvalidPosition(_)) => assert!(lost > 0, "{case}"),
@@ -283,12 +311,18 @@ fn a_persistent_reader_finds_its_stream_among_those_of_other_publishers() {
 fn a_persistent_reader_fails_if_more_is_lost_than_it_remembers() {
     let old = Run { id: 1, lengths: 1 };
     for (lengths, added, keeps_session_id) in [(1, 1_200, true), (3_000, 60, true), (1, 0, false)] {
-        let (how, new) = (
-            (Loss::StoppedRecording, keeps_session_id),
-            Run { id: 2, lengths },
-        );
+        let how = Interruption {
+            loss: Loss::StoppedRecording,
+            keeps_session_id,
+        };
+        let new = Run { id: 2, lengths };
+        let counts = MessageCounts {
+            kept: 5,
+            lost: 1_100,
+            added,
+        };
         for is_restarted in [false, true] {
-            let outcome = resume(1, how, (old, new), [5, 1_100, added], is_restarted);
+            let outcome = resume(1, how, old, new, counts, is_restarted);
             let is_invalid = matches!(outcome, Err(PersistentError::InvalidPosition(_)));
             assert!(is_invalid, "{lengths} {added}: {outcome:?}");
         }

@@ -86,7 +86,7 @@ impl World {
         self.with_files(|disk, names| {
             let mut disk = FailingDisk(disk, changes);
             let tool = ArchiveTool::open(&mut disk, names, Path::new("/archive"))?;
-            work(&mut tool.take_over((me, Predecessors::default()))?)
+            work(&mut tool.take_over(me, Predecessors::default())?)
         })
     }
 

@@ -28,7 +28,8 @@ use taranis_transport::{
 };
 
 use crate::processes::{
-    Extras, connect_archive, connect_client, recover_partly, start_archive, start_driver,
+    Extras, archive_config, connect_archive, connect_client, recover_partly, start_archive,
+    start_driver,
 };
 
 /// The timeout of every wait, in virtual time.
@@ -144,15 +145,15 @@ impl World {
         let driver = start_driver(&mut simulation, host);
         let (aeron, mut conductor) = connect_client(&mut simulation, host);
         let mut previous_owners = Vec::new();
-        let both = (&storage, &settings);
+        let config = archive_config(&storage, &settings);
         let (archive, recovered) = start_archive(
             &mut simulation,
             host,
-            both,
+            config,
             &mut previous_owners,
             Extras::default(),
         );
-        let session = connect_archive(&mut simulation, host, (&aeron, &mut conductor), CONTROL);
+        let session = connect_archive(&mut simulation, host, &aeron, &mut conductor, CONTROL);
         Self {
             simulation,
             aeron,
@@ -219,9 +220,9 @@ impl World {
         SimAction::WriteBack(host).apply(simulation);
         simulation.act(Act::CutPower(host));
         start_driver(simulation, host);
-        let both = (self.storage.clone(), self.settings.clone());
+        let config = archive_config(&self.storage, &self.settings);
         let has_finished =
-            recover_partly(simulation, host, both, &mut self.previous_owners, changes);
+            recover_partly(simulation, host, config, &mut self.previous_owners, changes);
         SimAction::WriteBack(host).apply(simulation);
         self.lose_power();
         has_finished
@@ -244,7 +245,7 @@ impl World {
         (self.archive, self.recovered) = start_archive(
             simulation,
             self.host,
-            (storage, settings),
+            archive_config(storage, settings),
             previous_owners,
             Extras {
                 scrub_rate: self.has_checksums.then_some(self.scrub_rate),
@@ -259,8 +260,13 @@ impl World {
 
     /// Opens another control session with the given response channel.
     pub(crate) fn connect(&mut self, response_channel: &str) -> Session {
-        let client = (&self.aeron, &mut self.conductor);
-        connect_archive(&mut self.simulation, self.host, client, response_channel)
+        connect_archive(
+            &mut self.simulation,
+            self.host,
+            &self.aeron,
+            &mut self.conductor,
+            response_channel,
+        )
     }
 
     /// Runs the simulation and the client until `condition` returns a value.

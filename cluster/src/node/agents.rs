@@ -5,7 +5,7 @@ use std::{io, path::Path};
 
 use taranis_archive::{
     client::ArchiveContext,
-    conductor::{ArchiveSetup, SetupError, inspector::RepairLink},
+    conductor::{ArchiveConfig, ArchiveSetup, SetupError, inspector::RepairLink},
     secret_rng::system_key,
 };
 use taranis_runtime::{
@@ -18,7 +18,7 @@ use taranis_transport::{
     client::{Aeron, ClientConductor, Context},
     cnc::DriverHeartbeat,
     driver::{
-        MediaDriver, SendHold, TerminationRule, TerminationValidator,
+        MediaDriver, SendHold, TerminationRule,
         encryption::{EncryptionMode, PlainTraffic, PlainTrafficChoice},
     },
     security::AccessControl,
@@ -103,10 +103,12 @@ pub(crate) fn driver(
     let mut driver = MediaDriver::of_process(
         environment.me.pid,
         driver_settings,
-        (&settings.aeron_dir(), &*environment.names),
-        (environment.time.now(), environment.rng.fork()),
-        validator(settings.driver.termination_validator, halt),
+        &settings.aeron_dir(),
+        &*environment.names,
+        environment.time.now(),
+        environment.rng.fork(),
     )?
+    .with_termination_validator(validator(settings.driver.termination_validator, halt))
     .with_threading_mode(settings.threading_label())
     .with_idle_heartbeat_interval(settings.tuning.idle_heartbeat_interval);
     if !settings.tuning.prefault {
@@ -163,16 +165,19 @@ pub(crate) fn archive(
 ) -> Result<((Agents, MarkRelay), Option<RepairLink>), NodeError> {
     let section = &settings.archive;
     checks::at_start(Part::Archive, settings, environment)?;
-    let both = (section.storage.clone(), section.server.clone());
-    let client = client_context(settings, "archive");
+    let config = ArchiveConfig {
+        storage: section.storage.clone(),
+        server: section.server.clone(),
+        client: client_context(settings, "archive"),
+    };
     let now = environment.time.now();
     let mut setup = ArchiveSetup::open(
-        both,
-        client,
+        config,
         &mut *environment.disk,
         &environment.names,
         now,
-        (environment.me, before),
+        environment.me,
+        before,
     )
     .map_err(|error| match (error, &section.server.mark_file_dir) {
         (SetupError::Mark(error), Some(dir)) => NodeError::System {
@@ -424,10 +429,10 @@ fn draw(environment: &mut Environment) -> u64 {
 
 /// Returns the driver's termination validator. If it allows a client's request, it records the
 /// client as the halt reason before the conductor stops itself.
-fn validator(rule: TerminationRule, halt: Halt) -> TerminationValidator {
-    match rule {
-        TerminationRule::Deny => Box::new(|_| false),
-        TerminationRule::Allow => Box::new(move |_| {
+fn validator(rule: TerminationRule, halt: Halt) -> impl FnMut(&[u8]) -> bool + Send {
+    move |_| match rule {
+        TerminationRule::Deny => false,
+        TerminationRule::Allow => {
             request_with_cause(
                 &halt,
                 Cause::ClientRequest,
@@ -435,6 +440,6 @@ fn validator(rule: TerminationRule, halt: Halt) -> TerminationValidator {
                 "asked for the driver's end",
             );
             true
-        }),
+        }
     }
 }

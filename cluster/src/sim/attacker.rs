@@ -66,8 +66,8 @@ impl Attacker {
             self.planned.insert(at_ns, alter(&mut self.rng, way, bytes));
         }
         while let Some(due) = self.planned.first_entry().filter(|it| *it.key() <= now_ns) {
-            let (way, bytes) = due.remove();
-            simulation.inject(0, way, &bytes);
+            let ((from, to), bytes) = due.remove();
+            simulation.inject(0, from, to, &bytes);
         }
         None
     }

@@ -161,8 +161,8 @@ fn start_driver(dir: &Path) -> Runners {
         counters_buffer_length: Bytes(1 << 20),
         ..DriverSettings::default()
     };
-    let seeds = (Now::read(), Rng::with_seed(2));
-    let driver = MediaDriver::new(settings, dir, &FileRegions, seeds, Box::new(|_| false)).unwrap();
+    let (now, rng) = (Now::read(), Rng::with_seed(2));
+    let driver = MediaDriver::new(settings, dir, &FileRegions, now, rng).unwrap();
     let agents: Vec<Box<dyn Agent>> = vec![
         Box::new(driver.sender),
         Box::new(driver.receiver),

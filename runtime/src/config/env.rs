@@ -15,8 +15,13 @@ pub fn apply_env<S: Settings>(
             continue;
         };
         if let Err(allowed) = settings.set(row.key, &value) {
-            let given = (row.key, value.as_str());
-            errors.push(refused_value(settings, given, name.to_owned(), allowed));
+            errors.push(refused_value(
+                settings,
+                row.key,
+                &value,
+                name.to_owned(),
+                allowed,
+            ));
         }
     }
     errors

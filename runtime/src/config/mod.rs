@@ -61,7 +61,8 @@ fn did_you_mean(nearest: Option<&str>) -> String {
 /// that `set` returned.
 pub fn refused_value(
     settings: &impl Settings,
-    (key, text): (&str, &str),
+    key: &str,
+    text: &str,
     place: String,
     allowed: &str,
 ) -> ConfigError {

@@ -124,7 +124,7 @@ impl<'t> TomlFile<'t> {
             return;
         };
         if let Err(allowed) = settings.set(row.key, &text) {
-            let refused = refused_value(settings, (row.key, &text), place, allowed);
+            let refused = refused_value(settings, row.key, &text, place, allowed);
             self.errors.push(refused);
         }
     }

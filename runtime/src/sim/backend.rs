@@ -33,7 +33,8 @@ impl SimBackend {
         schedule: Weak<OneThread<Schedule>>,
         names: RegionMapper,
         process: ProcessId,
-        (thread, number): (u32, u32),
+        thread: u32,
+        number: u32,
     ) -> Self {
         let host = world.with(|world| {
             let host = world.process(process).host;

@@ -326,9 +326,8 @@ impl WorldState {
                 Ok(Outcome::Done)
             }
             BlockingOp::Bind { local, options } => {
-                let place = (host, process);
                 let rng = &mut self.random.network;
-                let token = self.network.bind(place, local, &options, rng)?;
+                let token = self.network.bind(host, process, local, &options, rng)?;
                 Ok(Outcome::Socket(token))
             }
             BlockingOp::Resolve { host } => self.resolve(&host).map(Outcome::Addresses),

@@ -56,8 +56,12 @@ impl Place {
     pub fn backend(&self) -> BackendMaker {
         let (world, schedule) = (self.world.clone(), self.schedule.clone());
         let (names, process) = (self.names(), self.process);
-        let ids = world.with(|world| world.new_thread(process));
-        Box::new(move || Box::new(SimBackend::new(world, schedule, names, process, ids)))
+        let (thread, number) = world.with(|world| world.new_thread(process));
+        Box::new(move || {
+            Box::new(SimBackend::new(
+                world, schedule, names, process, thread, number,
+            ))
+        })
     }
 
     /// Returns a random number generator for a new thread. It depends on the seed, the process's

@@ -245,7 +245,7 @@ impl Simulation {
 
     /// Makes a datagram arrive at `to` after `after_ns`, as if `from` had sent it. With the
     /// datagrams that [`Self::set_wire`] shows, a test can replay, reflect and alter traffic.
-    pub fn inject(&mut self, after_ns: u64, (from, to): (SocketAddr, SocketAddr), bytes: &[u8]) {
+    pub fn inject(&mut self, after_ns: u64, from: SocketAddr, to: SocketAddr, bytes: &[u8]) {
         self.world.with(|world| {
             let at = world.now_ns.saturating_add(after_ns);
             for packet in world.network.injected(from, to, bytes) {

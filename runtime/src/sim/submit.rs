@@ -173,7 +173,7 @@ impl WorldState {
                     break;
                 };
                 for packet in &packets {
-                    self.note_delivery(process, (number, agent.agent.slot), packet);
+                    self.note_delivery(process, number, agent.agent.slot, packet);
                 }
                 io.work.receives += 1;
                 agent.inbox.push_datagram(joined(open.handle, &packets));
@@ -182,11 +182,11 @@ impl WorldState {
         agent.first = agent.first.wrapping_add(1);
     }
 
-    fn note_delivery(&mut self, process: ProcessId, agent: (u32, u16), packet: &Packet) {
+    fn note_delivery(&mut self, process: ProcessId, thread: u32, slot: u16, packet: &Packet) {
         let line = Line {
             at_ns: self.now_ns,
             process: &self.processes[process.0 as usize].name,
-            agent: Some(agent),
+            agent: Some((thread, slot)),
             event: "deliver",
             detail: format_args!("{} bytes from {}", packet.bytes.len(), packet.from),
         };
@@ -455,7 +455,7 @@ impl WorldState {
             self.plan(thread, at, id, Work::BlockingOp(lookup));
         }
         while let Some((ticket, outcome)) = self.thread(thread).lookups.next_answer() {
-            self.complete((thread, ticket), outcome, &[], true);
+            self.complete(thread, ticket, outcome, &[], true);
         }
     }
 

@@ -484,14 +484,15 @@ impl WorldState {
                 io.lookups.finish(ticket, &outcome);
                 self.advance_lookups(thread);
             }
-            _ => self.complete((thread, ticket), outcome, &bytes, is_blocking_op),
+            _ => self.complete(thread, ticket, outcome, &bytes, is_blocking_op),
         }
     }
 
     /// Delivers an outcome to its agent, and traces it with the bytes that the operation has read.
     pub(super) fn complete(
         &mut self,
-        (thread, ticket): (u32, Ticket),
+        thread: u32,
+        ticket: Ticket,
         outcome: Outcome,
         bytes: &[u8],
         is_blocking_op: bool,

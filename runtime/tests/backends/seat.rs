@@ -208,13 +208,14 @@ impl ScriptedAgents {
         local: SocketAddr,
         interest: Interest,
     ) -> Result<(Socket, SocketAddr), IoFailure> {
-        self.bind_with(seat, (local, SocketOptions::UNICAST), interest)
+        self.bind_with(seat, local, SocketOptions::UNICAST, interest)
     }
 
     pub(crate) fn bind_with(
         &mut self,
         seat: usize,
-        (local, options): (SocketAddr, SocketOptions),
+        local: SocketAddr,
+        options: SocketOptions,
         interest: Interest,
     ) -> Result<(Socket, SocketAddr), IoFailure> {
         match self.ask(seat, BlockingOp::Bind { local, options }) {

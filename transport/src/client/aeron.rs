@@ -88,7 +88,7 @@ impl Connect {
         };
         let names = self.wakes_driver.then_some(names);
         let presence = (self.announces_presence).then(|| Presence::open(&cnc, &context.cnc_path()));
-        let (mut conductor, link) = ClientConductor::new(context, handlers, cnc, (now, names))?;
+        let (mut conductor, link) = ClientConductor::new(context, handlers, cnc, now, names)?;
         conductor.presence = presence
             .flatten()
             .and_then(|it| it.announce(link.client_id));

@@ -40,7 +40,7 @@ mod tap;
 mod timestamps;
 
 use crate::cnc::notifications;
-pub use conductor::{DriverConductor, TerminationValidator, endpoints::ports::PortRange};
+pub use conductor::{DriverConductor, endpoints::ports::PortRange};
 pub use context::{DriverSettings, TerminationRule};
 pub use error_file::save as save_errors;
 pub use event_log::EventLogReader;

@@ -18,7 +18,7 @@ use taranis_runtime::{
 
 use super::{
     conductor::{
-        ConductorParts, DriverConductor, TerminationValidator,
+        ConductorParts, DriverConductor,
         commands::{
             Commands,
             reply::{Refusal, Reply},
@@ -114,11 +114,23 @@ impl MediaDriver {
         settings: DriverSettings,
         directory: &Path,
         names: &dyn RegionSource,
-        seeds: (Now, Rng),
-        on_terminate: TerminationValidator,
+        now: Now,
+        rng: Rng,
     ) -> Result<Self, StartError> {
         let pid = std::process::id();
-        Self::of_process(pid, settings, (directory, names), seeds, on_terminate)
+        Self::of_process(pid, settings, directory, names, now, rng)
+    }
+
+    /// Passes the token of each client's termination request to `validator`, which returns whether the driver
+    /// should terminate. By default, all requests are refused.
+    #[must_use]
+    pub fn with_termination_validator(
+        mut self,
+        validator: impl FnMut(&[u8]) -> bool + Send + 'static,
+    ) -> Self {
+        self.conductor
+            .set_termination_validator(Box::new(validator));
+        self
     }
 
     /// Appends Aeron's name for the threading mode to the labels of the duty cycle counters, for
@@ -207,9 +219,10 @@ impl MediaDriver {
     pub fn of_process(
         pid: u32,
         settings: DriverSettings,
-        (directory, names): (&Path, &dyn RegionSource),
-        (now, mut rng): (Now, Rng),
-        on_terminate: TerminationValidator,
+        directory: &Path,
+        names: &dyn RegionSource,
+        now: Now,
+        mut rng: Rng,
     ) -> Result<Self, StartError> {
         let settings = settings.raised();
         let contradictions = settings.contradictions();
@@ -222,7 +235,7 @@ impl MediaDriver {
             cause,
         })?;
         check_page_size(&settings, &directory, names)?;
-        let cnc = create_cnc(&settings, &directory, names, (now, pid))?;
+        let cnc = create_cnc(&settings, &directory, names, now, pid)?;
         let loss_report = create_loss_report(&settings, &directory, names)?;
         let mut counters = create_counters(&settings, &cnc, now)?;
         let look_ups = create_look_ups(&settings, &mut counters)?;
@@ -251,7 +264,8 @@ impl MediaDriver {
         cnc.ready(now.epoch_ms());
         let names = Names::new(look_ups, gossip);
         let components = Components::new(
-            (cnc.cnc().clone(), &directory.join(CNC_FILE)),
+            cnc.cnc().clone(),
+            &directory.join(CNC_FILE),
             loss_report,
             names,
             &mut rng,
@@ -278,7 +292,7 @@ impl MediaDriver {
             from_receiver: receiver_near.inbox,
             stall,
         };
-        let commands = Commands::new(commands, on_terminate, now.mono_ns);
+        let commands = Commands::new(commands, now.mono_ns);
         let conductor = DriverConductor::new(context, components, commands, parts);
         Ok(Self {
             directory,
@@ -357,7 +371,8 @@ fn create_cnc(
     settings: &DriverSettings,
     directory: &Path,
     names: &dyn RegionSource,
-    (now, pid): (Now, u32),
+    now: Now,
+    pid: u32,
 ) -> Result<NewCnc, StartError> {
     let path = directory.join(CNC_FILE);
     let identity = DriverIdentity {
@@ -485,14 +500,8 @@ mod tests {
                 file_page_size: Bytes(page),
                 ..DriverSettings::default()
             };
-            let seeds = (Now::read(), Rng::new());
-            MediaDriver::new(
-                settings,
-                fresh.path(),
-                &HugePages,
-                seeds,
-                Box::new(|_| false),
-            )
+            let (now, rng) = (Now::read(), Rng::new());
+            MediaDriver::new(settings, fresh.path(), &HugePages, now, rng)
         };
         let refusal = start(4_096).err().unwrap().to_string();
         let expected = "driver.file_page_size=`4k` is too small; expected at least 2m";

@@ -111,7 +111,8 @@ impl ReceiveStamps {
     /// copy instead of the original.
     pub(super) fn stamped<'a>(
         self,
-        (run, arrived_ns): (Run<'_>, Option<i64>),
+        run: Run<'_>,
+        arrived_ns: Option<i64>,
         scratch: &'a mut Vec<u8>,
         epoch_ns: i64,
     ) -> Run<'a> {

@@ -218,8 +218,8 @@ impl PublicationParams {
         let mtu_length = Setting::of(mtu_length(uri)?, mtu_default);
         if matches!(uri.session_id()?, Some(SessionId::Tag(_))) {
             let tag = "session-id tag value";
-            check_equal(keys::TERM_LENGTH, term_length.value, (tag, term_default))?;
-            check_equal(keys::MTU, mtu_length.value, (tag, mtu_default))?;
+            check_equal(keys::TERM_LENGTH, term_length.value, tag, term_default)?;
+            check_equal(keys::MTU, mtu_length.value, tag, mtu_default)?;
         }
         check_mtu_against_message(mtu_length.value, term_length.value)?;
         let window_default = uri.by_media(defaults.window_length, defaults.ipc_window_length);

@@ -58,13 +58,14 @@ pub fn check_publication(channel: &UdpChannel) -> Result<(), UriError> {
 /// Checks that a publication's channel names no other stream.
 pub(crate) fn check_stream_id(uri: &ChannelUri, stream_id: i32) -> Result<(), UriError> {
     let named = uri.int32(keys::STREAM_ID)?.unwrap_or(stream_id);
-    check_equal(keys::STREAM_ID, named, ("provided streamId", stream_id))
+    check_equal(keys::STREAM_ID, named, "provided streamId", stream_id)
 }
 
 pub(super) const fn check_equal(
     key: &'static str,
     value: i32,
-    (source_name, expected): (&'static str, i32),
+    source_name: &'static str,
+    expected: i32,
 ) -> Result<(), UriError> {
     if value == expected {
         return Ok(());

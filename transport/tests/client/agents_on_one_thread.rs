@@ -46,10 +46,17 @@ enum Stage {
 }
 
 impl Pinger {
-    fn new(aeron: &Aeron, streams: (i32, i32), event_tx: Sender<u32>) -> Self {
-        let publication = aeron.async_add_publication(CHANNEL, streams.0).unwrap();
+    fn new(
+        aeron: &Aeron,
+        publication_stream: i32,
+        subscription_stream: i32,
+        event_tx: Sender<u32>,
+    ) -> Self {
+        let publication = aeron
+            .async_add_publication(CHANNEL, publication_stream)
+            .unwrap();
         let subscription = aeron
-            .async_add_subscription(CHANNEL, streams.1, ImageHandlers::default())
+            .async_add_subscription(CHANNEL, subscription_stream, ImageHandlers::default())
             .unwrap();
         Self {
             stage: Stage::Asking(publication, subscription, None, None),
@@ -183,7 +190,7 @@ fn two_agents_and_their_clients_conductor_share_a_thread() {
         image: None,
         back: Arc::new(back),
     };
-    let pinger = Pinger::new(&aeron, (1, 2), event_tx);
+    let pinger = Pinger::new(&aeron, 1, 2, event_tx);
     let halt = Halt::new();
     let mut invoker = Invoker::new(
         vec![Box::new(conductor), Box::new(echo), Box::new(pinger)],

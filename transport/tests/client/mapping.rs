@@ -42,9 +42,8 @@ fn driver(dir: &FreshDir) -> Invoker {
         ipc_term_buffer_length: Bytes(1 << 16),
         ..DriverSettings::default()
     };
-    let seeds = (Now::read(), Rng::with_seed(2));
-    let validator = Box::new(|_: &[u8]| false);
-    let driver = MediaDriver::new(settings, dir.path(), &FileRegions, seeds, validator).unwrap();
+    let (now, rng) = (Now::read(), Rng::with_seed(2));
+    let driver = MediaDriver::new(settings, dir.path(), &FileRegions, now, rng).unwrap();
     invoker(
         vec![
             Box::new(driver.sender),

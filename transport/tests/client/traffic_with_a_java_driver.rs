@@ -49,7 +49,7 @@ fn java_publishes(transport: &str, channel: &str) {
     let bytes = row.read(&mut subscription);
     let published = driver.answer("PUBLISHED");
     assert_eq!(published, format!("{count} {bytes}"));
-    end(row, "java-to-ours", (transport, bytes), &client);
+    end(row, "java-to-ours", transport, bytes, &client);
 }
 
 fn we_publish(transport: &str, channel: &str) {
@@ -71,10 +71,10 @@ fn we_publish(transport: &str, channel: &str) {
     };
     let received = driver.answer("RECEIVED");
     assert_eq!(received, format!("{count} {bytes}"));
-    end(row, "ours-to-java", (transport, bytes), &client);
+    end(row, "ours-to-java", transport, bytes, &client);
 }
 
-fn end(row: InteropRun, direction: &str, (transport, bytes): (&str, u64), client: &Client) {
+fn end(row: InteropRun, direction: &str, transport: &str, bytes: u64, client: &Client) {
     assert!(!client.aeron().is_closed());
     row.end("java-driver", direction, transport, bytes);
 }

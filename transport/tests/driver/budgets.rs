@@ -22,7 +22,8 @@ const TERM_LENGTH: u64 = 1 << 20;
 pub(crate) fn exchange(
     turns: &mut SteppedDriver,
     streams: &mut [(ExclusivePublication, Subscription)],
-    (messages, length): (usize, impl Fn(usize) -> usize),
+    messages: usize,
+    length: impl Fn(usize) -> usize,
 ) -> IoWork {
     let before = turns.work();
     let message = [7; 1_376];
@@ -62,8 +63,8 @@ fn costs(streams: i32, socket_offload: bool, length: impl Fn(usize) -> usize) ->
         let mut turns = SteppedDriver::with("budgets", settings, io);
         let loopback = "aeron:udp?endpoint=127.0.0.1:0";
         let mut streams: Vec<_> = (0..streams).map(|_| turns.stream(loopback)).collect();
-        exchange(&mut turns, &mut streams, (1_000, &length));
-        let work = exchange(&mut turns, &mut streams, (10_000, &length));
+        exchange(&mut turns, &mut streams, 1_000, &length);
+        let work = exchange(&mut turns, &mut streams, 10_000, &length);
         say(&format!("{} streams, {io:?}: {work:?}", streams.len()));
         work
     })
@@ -109,11 +110,9 @@ fn padded_messages_of_any_length_share_their_sends_like_equal_ones() {
     let mut turns = SteppedDriver::with_terms("budgets", TERM_LENGTH);
     let mut streams = [turns.stream("aeron:udp?endpoint=127.0.0.1:0")];
     streams[0].0.set_datagram_padding(true);
-    let work = exchange(
-        &mut turns,
-        &mut streams,
-        (10_000, |number| 32 + number * 7_919 % 1_345),
-    );
+    let work = exchange(&mut turns, &mut streams, 10_000, |number| {
+        32 + number * 7_919 % 1_345
+    });
     say(&format!("{work:?}"));
     assert!(work.system_calls <= 200, "{work:?}");
 }
@@ -147,7 +146,7 @@ fn empty_sockets_are_not_received_from_without_busy_polling() {
             let mut turns =
                 SteppedDriver::on("budgets", SteppedDriver::settings(TERM_LENGTH), &backends);
             let mut streams = [(); 2].map(|()| turns.stream("aeron:udp?endpoint=127.0.0.1:0"));
-            exchange(&mut turns, &mut streams, (1_000, |_| 32));
+            exchange(&mut turns, &mut streams, 1_000, |_| 32);
             // Heartbeats are timed and add calls to some duty cycles, so take the minimum.
             let idle = (0..100).map(|_| {
                 let before = turns.work();
@@ -170,7 +169,7 @@ fn the_conductor_zeroes_nothing_of_an_exclusive_publication_or_an_image() {
     let mut streams = [turns.stream("aeron:udp?endpoint=127.0.0.1:0")];
     let term = TERM_LENGTH as usize;
     // Send five and a half terms, so that the first partition holds the data of two terms ago.
-    exchange(&mut turns, &mut streams, (11 * term / 2 / 1_024, |_| 992));
+    exchange(&mut turns, &mut streams, 11 * term / 2 / 1_024, |_| 992);
     while turns.turn() > 0 {}
     for folder in ["publications", "images"] {
         let is_zero = turns.log_in(folder)[..term].iter().all(|byte| *byte == 0);

@@ -22,7 +22,8 @@ struct ConductorWork {
 
 fn stream(
     turns: &mut SteppedDriver,
-    (mut publication, mut subscription): (ExclusivePublication, Subscription),
+    mut publication: ExclusivePublication,
+    mut subscription: Subscription,
 ) -> ConductorWork {
     let mut needed = ConductorWork {
         raised: 0,
@@ -47,8 +48,8 @@ fn stream(
 #[test]
 fn raising_the_limit_of_an_ipc_publication_is_work() {
     let mut turns = SteppedDriver::new("ipc-limit");
-    let both_ends = turns.stream("aeron:ipc");
-    let needed = stream(&mut turns, both_ends);
+    let (publication, subscription) = turns.stream("aeron:ipc");
+    let needed = stream(&mut turns, publication, subscription);
     assert!(needed.raised > 0);
     assert_eq!(needed.idle, 0, "of {}", needed.raised);
 }
@@ -78,8 +79,8 @@ fn the_ipc_window_is_the_whole_of_a_short_term_unless_the_channel_sets_less() {
 #[test]
 fn advancing_the_publisher_limit_or_the_receiver_window_counts_as_work() {
     let mut turns = SteppedDriver::new("network-limit");
-    let both_ends = turns.stream("aeron:udp?endpoint=127.0.0.1:0");
-    let needed = stream(&mut turns, both_ends);
+    let (publication, subscription) = turns.stream("aeron:udp?endpoint=127.0.0.1:0");
+    let needed = stream(&mut turns, publication, subscription);
     assert!(needed.raised > 0);
     assert_eq!(needed.idle, 0, "of {}", needed.raised);
     let promises = WINDOWS as usize - 1;

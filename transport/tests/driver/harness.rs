@@ -89,8 +89,8 @@ pub(crate) fn run(settings: DriverSettings, dir: &Path) -> Runners {
 }
 
 fn run_encrypted(settings: DriverSettings, dir: &Path, encryption: Option<Encryption>) -> Runners {
-    let seeds = (Now::read(), Rng::new());
-    let driver = MediaDriver::new(settings, dir, &FileRegions, seeds, Box::new(|_| false)).unwrap();
+    let (now, rng) = (Now::read(), Rng::new());
+    let driver = MediaDriver::new(settings, dir, &FileRegions, now, rng).unwrap();
     let agents = agents_of(driver, encryption);
     let halt = Halt::new();
     let backend = Box::new(|| -> Box<dyn taranis_runtime::io::Backend> {

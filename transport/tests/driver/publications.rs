@@ -46,7 +46,7 @@ fn a_publication_whose_correlation_id_is_taken_is_refused() {
             channel,
         };
         let correlation_id = world.command(0, 77, body);
-        world.command_as(0, (77, correlation_id), body);
+        world.command_as(0, 77, correlation_id, body);
     }
     world.run_for(10 * MS);
     assert_eq!(world.log_buffers(0), 2);

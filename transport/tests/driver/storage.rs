@@ -126,7 +126,7 @@ impl SmallStorage {
     }
 }
 
-fn exchange((publication, subscription): &mut (Publication, Subscription)) {
+fn exchange(publication: &mut Publication, subscription: &mut Subscription) {
     let (mut offered, mut received) = (0, 0);
     until("all messages arrived", || {
         while offered < 1_000 && publication.offer(&MESSAGE).is_ok() {
@@ -211,19 +211,22 @@ fn existing_log_buffers_keep_their_space_when_the_storage_is_full() {
         };
         small.is_full(&refusal, 3 * 16 * MIB + 4_096);
         assert_eq!(small.log_buffers(), streams.len());
-        streams.iter_mut().for_each(exchange);
+        for (publication, subscription) in &mut streams {
+            exchange(publication, subscription);
+        }
 
         drop(streams.pop());
-        let mut again = until("there is room again", || small.add(1_000).ok());
+        let (mut publication, mut subscription) =
+            until("there is room again", || small.add(1_000).ok());
         let other = small.dir.join("other");
         fill(&other);
         small.add(1_001).map(drop).unwrap_err();
-        exchange(&mut again);
+        exchange(&mut publication, &mut subscription);
         fs::remove_file(other).unwrap();
         // Low storage is a warning in the error log, not an error (01 §12.3).
         let warning = "WARNING: space is running low: threshold=167772160 usable=";
         assert!(small.has_recorded(warning));
-        drop((streams, again));
+        drop((streams, publication, subscription));
         small.stop();
     }
 }

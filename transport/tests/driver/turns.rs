@@ -134,9 +134,8 @@ impl SteppedDriver {
         for folder in ["publications", "images"] {
             std::fs::create_dir_all(dir.join(folder)).unwrap();
         }
-        let seeds = (clock(), Rng::new());
-        let driver =
-            MediaDriver::new(settings, &dir, &FileRegions, seeds, Box::new(|_| false)).unwrap();
+        let (now, rng) = (clock(), Rng::new());
+        let driver = MediaDriver::new(settings, &dir, &FileRegions, now, rng).unwrap();
         let scheduler = CountingScheduler::default();
         let invoker =
             |agents, backend| invoker(agents, backend).with_scheduler(Box::new(scheduler.clone()));

@@ -77,7 +77,8 @@ impl World {
                 simulation.add_host(&format!("driver{number}"), &[[10, 0, 0, number].into()]);
             start(
                 &mut simulation,
-                (usize::from(number - 1), host),
+                usize::from(number - 1),
+                host,
                 &change,
                 encrypt,
             )
@@ -108,9 +109,9 @@ impl World {
         encrypt: Encrypt<'_>,
     ) {
         self.simulation.act(Act::Kill(self.processes[driver]));
-        let place = (driver, self.drivers[driver].host);
+        let host = self.drivers[driver].host;
         (self.drivers[driver], self.processes[driver]) =
-            start(&mut self.simulation, place, &change, encrypt);
+            start(&mut self.simulation, driver, host, &change, encrypt);
     }
 
     /// Suspends a driver's client, and then shuts the driver down gracefully.
@@ -207,7 +208,7 @@ impl World {
     /// its correlation id.
     pub(crate) fn command(&self, driver: usize, client_id: i64, body: CommandBody<'_>) -> i64 {
         let correlation_id = self.cnc(driver).next_correlation_id();
-        self.command_as(driver, (client_id, correlation_id), body);
+        self.command_as(driver, client_id, correlation_id, body);
         correlation_id
     }
 
@@ -216,7 +217,8 @@ impl World {
     pub(crate) fn command_as(
         &self,
         driver: usize,
-        (client_id, correlation_id): (i64, i64),
+        client_id: i64,
+        correlation_id: i64,
         body: CommandBody<'_>,
     ) {
         let cnc = self.cnc(driver);
@@ -278,7 +280,8 @@ impl Node {
 
 fn start(
     simulation: &mut Simulation,
-    (index, host): (usize, HostId),
+    index: usize,
+    host: HostId,
     change: &impl Fn(&mut DriverSettings),
     encrypt: Encrypt<'_>,
 ) -> (Node, ProcessId) {
@@ -298,10 +301,9 @@ fn start(
     change(&mut settings);
     let mut event_log = None;
     let process = simulation.start(&name, host, |place| {
-        let seeds = (place.now(), place.rng());
+        let (now, rng) = (place.now(), place.rng());
         let names = place.name_source();
-        let mut driver =
-            MediaDriver::new(settings, &dir, &*names, seeds, Box::new(|_| false)).unwrap();
+        let mut driver = MediaDriver::new(settings, &dir, &*names, now, rng).unwrap();
         event_log = driver.conductor.take_event_log();
         let agents = agents_of(driver, encrypt(place, index));
         let (backend, rng) = (place.backend(), place.rng());

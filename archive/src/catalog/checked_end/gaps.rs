@@ -127,7 +127,7 @@ impl Findings<'_> {
         while !range.is_empty()
             && let Some((path, place)) = self.file_at(recording, range.start)
         {
-            for frame in wrong_frames(disk, &path, &recording.geometry, (place, range.end))? {
+            for frame in wrong_frames(disk, &path, &recording.geometry, place, range.end)? {
                 let starts = (frame.start & -SECTOR..frame.end).step_by(SECTOR as usize);
                 sectors.extend(starts.map(|it| it..it + SECTOR));
             }

@@ -234,7 +234,8 @@ impl CatalogFile {
     /// [`Full`] if the agent has reached its limit of open files.
     pub fn adopt(
         directory: PathBuf,
-        (token, end): (FileToken, u64),
+        token: FileToken,
+        end: u64,
         durability: Durability,
         files: &mut FileOps,
     ) -> Result<Self, Full> {

@@ -146,8 +146,14 @@ pub(crate) fn repair_at(
             Some(_) if catalog.is_sealed(recording) => {}
             Some(stop) if evidence.is_of_this_boot() || stop.timestamp_ms < written_ms => {}
             Some(stop) => {
-                let how = (stop.position, rules.checksum);
-                let end = end_of_stopped(disk, directory, recording, files, how);
+                let end = end_of_stopped(
+                    disk,
+                    directory,
+                    recording,
+                    files,
+                    stop.position,
+                    rules.checksum,
+                );
                 if let Some(loss) = end.map_err(at(directory))? {
                     repairs.push(repair_for_lost_data(recording, loss, rules)?);
                 }
@@ -412,8 +418,7 @@ pub(crate) fn plan(
         }
         Verdict::Walk { from } => {
             if !evidence.is_of_this_boot() {
-                let how = (from.base, rules.checksum);
-                let end = end_before(disk, directory, recording, files, how);
+                let end = end_before(disk, directory, recording, files, from.base, rules.checksum);
                 if let Some(loss) = end.map_err(at(directory))? {
                     return repair_for_lost_data(recording, loss, rules);
                 }

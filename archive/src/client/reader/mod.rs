@@ -296,11 +296,11 @@ impl Cursor {
         if self.live.is_some() && self.limit - self.position < CHUNK {
             return Ok(end);
         }
-        let file = (
+        let (name, bytes) = (
             self.recording.segment_of(self.position),
             segment.mapping.bytes(),
         );
-        match scan::first_mismatch(&OsDisk, &self.directory, file, self.position..end) {
+        match scan::first_mismatch(&OsDisk, &self.directory, name, bytes, self.position..end) {
             Some(at) if at <= self.position => {
                 Err(self.damaged("the sector does not match its checksum".to_owned()))
             }

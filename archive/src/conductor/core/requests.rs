@@ -99,9 +99,10 @@ impl ConductorState {
         let services = &mut self.services;
         let id = self.tokens.draw_id();
         let new = NewSession { id, request, image };
-        let (settings, archive) = (&services.settings, (&services.aeron, services.archive_id));
+        let (settings, aeron) = (&services.settings, &services.aeron);
         let sessions = &mut services.sessions;
-        if let Err(why) = sessions.connect(new, settings, archive, services.now) {
+        if let Err(why) = sessions.connect(new, settings, aeron, services.archive_id, services.now)
+        {
             self.warn(&format!("connect request refused: {why}"));
         }
     }

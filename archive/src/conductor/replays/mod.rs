@@ -302,17 +302,17 @@ impl Replays {
         while let Some(replay) = self.replays.get_mut(at) {
             let id = replay.recording.id;
             let recorded = recorders.position(id).map(|position| (position, false));
-            let readable = recorded.unwrap_or_else(|| {
+            let (position, is_final) = recorded.unwrap_or_else(|| {
                 let stop = services.store.catalog().get(id).and_then(|it| it.stop);
                 (stop.map_or(0, |stop| stop.position), true)
             });
-            work += usize::from(replay.words.set_readable(readable));
+            work += usize::from(replay.words.set_readable(position, is_final));
             if services.store.catalog().has_sums(id) {
                 let wanted = replay.words.position()
                     + i64::from(replay.recording.geometry.shape().term_length());
                 let (verifiable, is_requested) = recorders
                     .atomics(id)
-                    .map_or((readable.0, false), |it| it.verifiable(wanted));
+                    .map_or((position, false), |it| it.verifiable(wanted));
                 work += usize::from(replay.words.set_verifiable(verifiable) || is_requested);
             } else {
                 replay.words.set_verifiable(i64::MAX);

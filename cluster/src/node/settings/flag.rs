@@ -78,8 +78,8 @@ pub(crate) fn take<S: Settings>(
     match settings.set(key, &flag.value) {
         Ok(()) => Ok(key),
         Err(allowed) => {
-            let (given, place) = ((key, flag.value.as_str()), flag.spelling.clone());
-            Err(refused_value(settings, given, place, allowed))
+            let place = flag.spelling.clone();
+            Err(refused_value(settings, key, &flag.value, place, allowed))
         }
     }
 }

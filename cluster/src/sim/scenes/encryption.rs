@@ -149,7 +149,7 @@ fn ats_on_the_log_channel_applies_to_followers_and_to_catch_up() {
         assert_eq!(count(&stage), Some(0), "{channel}");
         let log = SocketAddr::from(([10, 0, 0, machine_of(follower)], LOG_PORT));
         let stranger = SocketAddr::from(([10, 0, 0, CLIENT], 1));
-        stage.simulation.inject(0, (stranger, log), &[0; 32]);
+        stage.simulation.inject(0, stranger, log, &[0; 32]);
         stage.run_for(SECOND_NS / 10);
         assert_eq!(count(&stage), Some(dropped), "{channel}");
     }

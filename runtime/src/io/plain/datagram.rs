@@ -178,7 +178,8 @@ impl Message {
 pub(crate) unsafe fn send(
     fd: RawFd,
     message: &mut Message,
-    (bytes, len): (*const u8, usize),
+    bytes: *const u8,
+    len: usize,
     segment: Option<u16>,
     to: Option<SocketAddr>,
 ) -> io::Result<usize> {

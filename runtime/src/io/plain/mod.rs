@@ -169,8 +169,8 @@ impl PlainBackend {
         let mut agents = self.agents.iter_mut();
         if let Some(io) = agents.find(|io| io.agent.slot == agent) {
             let (inbox, pool) = (&mut io.inbox, &mut self.pool);
-            let which = (slot, self.first);
-            io.sockets.receive_on(which, inbox, pool, &mut self.work);
+            io.sockets
+                .receive_on(slot, self.first, inbox, pool, &mut self.work);
         }
     }
 }
@@ -195,9 +195,9 @@ impl Backend for PlainBackend {
         }
         let io = &mut self.agents[at];
         self.busy_poll.apply_to_adopted(&queues.net);
-        let net = (queues.agent.slot, &mut queues.net);
+        let (agent, net) = (queues.agent.slot, &mut queues.net);
         let (watch, work) = (&mut self.watch, &mut self.work);
-        io.sockets.perform(net, &mut io.inbox, watch, work);
+        io.sockets.perform(agent, net, &mut io.inbox, watch, work);
         io.files
             .perform(&mut queues.files, &mut self.flushes, &mut io.inbox, work);
         self.blocking_ops

@@ -48,7 +48,8 @@ impl AgentSockets {
     /// Performs all network operations that the agent in slot `agent` has queued.
     pub(super) fn perform(
         &mut self,
-        (agent, net): (u16, &mut NetOut),
+        agent: u16,
+        net: &mut NetOut,
         inbox: &mut CompletionQueue,
         watch: &mut Poller,
         work: &mut IoWork,
@@ -97,7 +98,7 @@ impl AgentSockets {
     ) {
         let (first, count) = (self.first, self.open.len());
         for slot in (0..count).map(|step| (first + step) % count) {
-            self.receive_on((slot, turn), inbox, pool, work);
+            self.receive_on(slot, turn, inbox, pool, work);
         }
         self.first = first.wrapping_add(1);
     }
@@ -105,7 +106,8 @@ impl AgentSockets {
     /// Receives on the socket in `slot`, within the limits for one duty cycle.
     pub(super) fn receive_on(
         &mut self,
-        (slot, turn): (usize, usize),
+        slot: usize,
+        turn: usize,
         inbox: &mut CompletionQueue,
         pool: &mut Vec<ReceiveBuffer>,
         work: &mut IoWork,
@@ -113,7 +115,7 @@ impl AgentSockets {
         if let Some(Some(socket)) = self.open.get_mut(slot)
             && socket.interest == Interest::Receive
         {
-            socket.receive((turn, &mut self.message), inbox, pool, work);
+            socket.receive(turn, &mut self.message, inbox, pool, work);
         }
     }
 
@@ -156,7 +158,7 @@ impl AgentSockets {
             .as_mut()
             .filter(|open| open.handle == send.socket);
         let socket = socket.expect("handles are only issued for adopted sockets");
-        let bytes = match &send.payload {
+        let (bytes, len) = match &send.payload {
             Payload::Span(span) => (span.as_ptr().cast_const(), span.len()),
             Payload::Small { at, len } => {
                 work.copied_bytes += *len as u64;
@@ -166,7 +168,7 @@ impl AgentSockets {
         if socket.full {
             return Err(io::Error::from_raw_os_error(libc::EAGAIN));
         }
-        let sent = socket.send(&mut self.message, bytes, send, work);
+        let sent = socket.send(&mut self.message, bytes, len, send, work);
         if let Err(error) = &sent
             && error.raw_os_error() == Some(libc::EAGAIN)
         {
@@ -190,7 +192,8 @@ impl OpenSocket {
     fn send(
         &mut self,
         message: &mut Message,
-        bytes: (*const u8, usize),
+        bytes: *const u8,
+        len: usize,
         send: &Send,
         work: &mut IoWork,
     ) -> io::Result<usize> {
@@ -199,14 +202,14 @@ impl OpenSocket {
             work.system_calls += 1;
             // SAFETY: the payload, which is a span or part of the queue's copy buffer, stays alive
             // during the call.
-            let sent = unsafe { datagram::send(fd, message, bytes, None, send.to) }?;
+            let sent = unsafe { datagram::send(fd, message, bytes, len, None, send.to) }?;
             work.datagrams_sent += 1;
             return Ok(sent);
         };
         if self.segments {
             work.system_calls += 1;
             // SAFETY: the payload stays alive during the call.
-            match unsafe { datagram::send(fd, message, bytes, Some(segment), send.to) } {
+            match unsafe { datagram::send(fd, message, bytes, len, Some(segment), send.to) } {
                 Err(error) if error.raw_os_error().is_some_and(datagram::refuses_segments) => {
                     self.segments = false;
                 }
@@ -217,14 +220,15 @@ impl OpenSocket {
                 }
             }
         }
-        self.send_one_by_one(message, bytes, send, work)
+        self.send_one_by_one(message, bytes, len, send, work)
     }
 
     /// Sends each segment separately. It stops at the first failure, so that nothing is reordered.
     fn send_one_by_one(
         &mut self,
         message: &mut Message,
-        (bytes, len): (*const u8, usize),
+        bytes: *const u8,
+        len: usize,
         send: &Send,
         work: &mut IoWork,
     ) -> io::Result<usize> {
@@ -232,10 +236,10 @@ impl OpenSocket {
         let fd = self.fd.as_raw_fd();
         let mut sent = 0;
         while sent < len {
-            let next = (bytes.wrapping_add(sent), step.min(len - sent));
+            let (next, next_len) = (bytes.wrapping_add(sent), step.min(len - sent));
             work.system_calls += 1;
             // SAFETY: the caller's bytes are valid for `len`, and this segment lies within them.
-            match unsafe { datagram::send(fd, message, next, None, send.to) } {
+            match unsafe { datagram::send(fd, message, next, next_len, None, send.to) } {
                 Ok(_) => work.datagrams_sent += 1,
                 Err(error) if sent == 0 => return Err(error),
                 Err(error) => {
@@ -243,14 +247,15 @@ impl OpenSocket {
                     break;
                 }
             }
-            sent += next.1;
+            sent += next_len;
         }
         Ok(sent)
     }
 
     fn receive(
         &mut self,
-        (turn, message): (usize, &mut Message),
+        turn: usize,
+        message: &mut Message,
         inbox: &mut CompletionQueue,
         pool: &mut Vec<ReceiveBuffer>,
         work: &mut IoWork,

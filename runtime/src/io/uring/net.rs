@@ -87,7 +87,7 @@ impl AgentSockets {
                     socket,
                     token,
                     interest,
-                } => self.adopt((agent, socket), token, interest, ring),
+                } => self.adopt(agent, socket, token, interest, ring),
                 NetOp::Send(send) => {
                     debug_assert_eq!(self.get(send.socket.slot).handle, send.socket, "adopted");
                     sends.add(send);
@@ -213,7 +213,8 @@ impl AgentSockets {
 
     fn adopt(
         &mut self,
-        (agent, handle): (AgentId, Socket),
+        agent: AgentId,
+        handle: Socket,
         token: SocketToken,
         interest: Interest,
         ring: &mut Ring,
@@ -226,7 +227,7 @@ impl AgentSockets {
                 self.receiving += 1;
                 self.unarmed.reserve(self.receiving);
                 self.unarmed.push_back(handle.slot);
-                ring.take_poll((agent, handle))
+                ring.take_poll(agent, handle)
             }
             Interest::SendOnly => None,
         };

@@ -292,8 +292,8 @@ impl Ring {
     }
 
     /// Allocates a slot for a socket's poll, or returns `None` if all are in use.
-    pub(super) fn take_poll(&mut self, owner: (AgentId, Socket)) -> Option<PollSlot> {
-        let polls = &mut self.polls;
+    pub(super) fn take_poll(&mut self, agent: AgentId, socket: Socket) -> Option<PollSlot> {
+        let (polls, owner) = (&mut self.polls, (agent, socket));
         if polls.free.is_empty() && polls.armed.len() < self.sizes.polls {
             polls.free.push(polls.armed.len() as u32);
             polls.armed.push(false);

@@ -171,12 +171,20 @@ impl Sends {
     fn send_now(&mut self, piece: Piece, sockets: &mut AgentSockets, work: &mut IoWork) {
         let fd = sockets.get(piece.socket).fd.as_raw_fd();
         let send = &self.staged[piece.send].send;
-        let bytes = (piece.bytes(send, &self.small), piece.len);
+        let bytes = piece.bytes(send, &self.small);
         work.system_calls += 1;
         // SAFETY: `self` owns the bytes during the call, and the kernel has finished with the last
         // round's headers.
-        let sent =
-            unsafe { datagram::send(fd, &mut self.messages[0], bytes, piece.segment, send.to) };
+        let sent = unsafe {
+            datagram::send(
+                fd,
+                &mut self.messages[0],
+                bytes,
+                piece.len,
+                piece.segment,
+                send.to,
+            )
+        };
         let result = match sent {
             Ok(sent) => sent as i32,
             Err(error) => -error.raw_os_error().unwrap_or(libc::EIO),

@@ -52,7 +52,7 @@ impl Network {
                 return;
             }
         }
-        for to_host in self.hosts_of((host, from), to) {
+        for to_host in self.hosts_of(host, from, to) {
             let packet = Packet {
                 from,
                 to,
@@ -74,7 +74,7 @@ impl Network {
     ) -> Vec<Packet> {
         let host = self.addresses.get(&from.ip());
         let hosts = host.map(|host| {
-            let all = self.hosts_of((*host, from), to).into_iter();
+            let all = self.hosts_of(*host, from, to).into_iter();
             all.filter(|to_host| !self.cut.contains(&(*host, *to_host)))
         });
         let packet = |to_host| Packet {
@@ -122,7 +122,7 @@ impl Network {
         let mut queued = 0;
         for socket in self.sockets.values_mut() {
             let fits = socket.host == packet.to_host
-                && socket.receives_group(packet.to.ip(), (packet.to_host, packet.from.ip()))
+                && socket.receives_group(packet.to.ip(), packet.to_host, packet.from.ip())
                 && socket.local.port() == packet.to.port()
                 && (socket.local.ip().is_unspecified() || socket.local.ip() == packet.to.ip());
             if fits && socket.put(packet.clone()) {
@@ -146,15 +146,15 @@ impl Network {
         if sender.peer.is_none() && !sender.reports_refusals || self.cut.contains(&back) {
             return None;
         }
-        Some((packet.sender, self.link(back).delay.least_ns))
+        Some((packet.sender, self.link(back.0, back.1).delay.least_ns))
     }
 
-    fn hosts_of(&self, (host, from): (HostId, SocketAddr), to: SocketAddr) -> Vec<HostId> {
+    fn hosts_of(&self, host: HostId, from: SocketAddr, to: SocketAddr) -> Vec<HostId> {
         if !to.ip().is_multicast() {
             return self.host_of(host, to.ip()).into_iter().collect();
         }
         let sockets = self.sockets.values();
-        let members = sockets.filter(|socket| socket.receives_group(to.ip(), (host, from.ip())));
+        let members = sockets.filter(|socket| socket.receives_group(to.ip(), host, from.ip()));
         let mut hosts: Vec<_> = members.map(|socket| socket.host).collect();
         hosts.sort_unstable();
         hosts.dedup();
@@ -174,7 +174,7 @@ impl Network {
         if self.cut.contains(&way) || self.longest.get(&way).is_some_and(is_too_long) {
             return;
         }
-        let link = self.link(way).clone();
+        let link = self.link(host, packet.to_host).clone();
         if happens(rng, link.loss_ppm) {
             return;
         }
@@ -193,8 +193,8 @@ impl Network {
         due.push((at, packet));
     }
 
-    fn link(&self, way: (HostId, HostId)) -> &Link {
-        self.links.get(&way).unwrap_or(if way.0 == way.1 {
+    fn link(&self, from: HostId, to: HostId) -> &Link {
+        self.links.get(&(from, to)).unwrap_or(if from == to {
             &self.loopback
         } else {
             &self.default_link

@@ -210,7 +210,8 @@ impl Network {
     /// Linux.
     pub(super) fn bind(
         &mut self,
-        (host, process): (HostId, ProcessId),
+        host: HostId,
+        process: ProcessId,
         local: SocketAddr,
         options: &SocketOptions,
         rng: &mut Rng,
@@ -234,7 +235,7 @@ impl Network {
         let id = SocketId(self.next_id);
         self.next_id += 1;
         let takes_segments = !happens(rng, self.settings.without_segments_ppm);
-        let socket = SimSocket::new((host, process), local, &granted, takes_segments);
+        let socket = SimSocket::new(host, process, local, &granted, takes_segments);
         self.sockets.insert(id, Box::new(socket));
         self.ports.entry((host, port)).or_default().push(id);
         let handle = SocketHandle::new(id, self.dropped.0.clone());

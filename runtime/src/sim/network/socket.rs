@@ -87,7 +87,8 @@ const OVERHEAD_BYTES: usize = 256;
 
 impl SimSocket {
     pub(super) fn new(
-        (host, process): (HostId, ProcessId),
+        host: HostId,
+        process: ProcessId,
         local: SocketAddr,
         granted: &SocketOptions,
         takes_segments: bool,
@@ -120,7 +121,7 @@ impl SimSocket {
 
     /// Returns whether this socket receives `group` from the given sender. It must have joined the
     /// group on the matching interface, and loopback traffic stays on its host.
-    pub(super) fn receives_group(&self, group: IpAddr, (host, from): (HostId, IpAddr)) -> bool {
+    pub(super) fn receives_group(&self, group: IpAddr, host: HostId, from: IpAddr) -> bool {
         let is_on_loopback = self.interface.is_some_and(|ip| ip.is_loopback());
         self.group == Some(group)
             && is_on_loopback == from.is_loopback()

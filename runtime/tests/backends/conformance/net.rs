@@ -105,7 +105,7 @@ pub(crate) fn brings_a_group_to_its_members_alone(make: Make) {
     let any = |port| SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port);
     let port = free_ports(1)[0];
     let mut open = |port, join, interest| {
-        let bound = seats.bind_with(0, (any(port), options(join)), interest);
+        let bound = seats.bind_with(0, any(port), options(join), interest);
         bound.unwrap().0
     };
     let members = [(); 2].map(|()| open(port, Some(group(39)), Interest::Receive));

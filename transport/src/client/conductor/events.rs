@@ -207,7 +207,8 @@ impl ConductorState {
                 Operation::AddPublication { stream, reply } => {
                     let made =
                         self.open_publication(ready, stream, |log| log.concurrent_appender());
-                    answer(reply, made.map(Publication::new))
+                    let made = made.map(|(appender, facts)| Publication::new(appender, facts));
+                    answer(reply, made)
                 }
                 Operation::AddExclusivePublication { stream, reply } => {
                     answer(reply, self.open_exclusive(ready, stream))
@@ -245,7 +246,7 @@ impl ConductorState {
             });
         }
         self.open_publication(ready, stream, LogBuffer::take_announced_appender)
-            .map(ExclusivePublication::new)
+            .map(|(appender, facts)| ExclusivePublication::new(appender, facts))
     }
 
     fn open_publication<A>(

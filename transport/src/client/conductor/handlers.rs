@@ -74,7 +74,8 @@ impl Handlers {
     pub(super) fn error(
         &mut self,
         error: &ClientError,
-        (error_limiter, now_ns): (&mut LogLimiter, i64),
+        error_limiter: &mut LogLimiter,
+        now_ns: i64,
     ) {
         if let Some(handler) = &mut self.error {
             handler(error);

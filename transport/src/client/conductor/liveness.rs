@@ -84,7 +84,8 @@ impl Liveness {
     /// Checks liveness and returns the work that is due. Call it once per duty cycle.
     pub(super) fn turn(
         &mut self,
-        (now_ns, stand_in_ns): (i64, i64),
+        now_ns: i64,
+        stand_in_ns: i64,
         heartbeat_ms: impl FnOnce() -> i64,
     ) -> Result<Due, LivenessFailure> {
         let interval_ns = now_ns.saturating_sub(self.last_service_ns);
@@ -153,28 +154,28 @@ mod tests {
     fn checks_are_rate_limited_and_a_keep_alive_stays_due_until_it_is_sent() {
         let mut liveness = Liveness::new(LIMITS, 1, 0);
         assert_eq!(
-            liveness.turn((16, NEVER), || panic!("not looked at")),
+            liveness.turn(16, NEVER, || panic!("not looked at")),
             Ok(Due::Nothing)
         );
         assert_eq!(liveness.next_poll_ns(), 17);
-        assert_eq!(liveness.turn((17, NEVER), || 1), Ok(Due::TimeOuts));
-        assert_eq!(liveness.turn((501, NEVER), || 1), Ok(Due::KeepAlive));
+        assert_eq!(liveness.turn(17, NEVER, || 1), Ok(Due::TimeOuts));
+        assert_eq!(liveness.turn(501, NEVER, || 1), Ok(Due::KeepAlive));
         assert_eq!(
-            liveness.turn((520, NEVER), || 1),
+            liveness.turn(520, NEVER, || 1),
             Ok(Due::KeepAlive),
             "the counter was not found yet"
         );
         liveness.kept_alive(520);
-        assert_eq!(liveness.turn((1020, NEVER), || 1), Ok(Due::TimeOuts));
-        assert_eq!(liveness.turn((1037, NEVER), || 1), Ok(Due::KeepAlive));
+        assert_eq!(liveness.turn(1020, NEVER, || 1), Ok(Due::TimeOuts));
+        assert_eq!(liveness.turn(1037, NEVER, || 1), Ok(Due::KeepAlive));
     }
 
     #[test]
     fn a_suspended_client_notices_in_its_first_duty_cycle() {
         let mut liveness = Liveness::new(LIMITS, 1, 0);
-        assert_eq!(liveness.turn((10_000, NEVER), || 1), Ok(Due::KeepAlive));
+        assert_eq!(liveness.turn(10_000, NEVER, || 1), Ok(Due::KeepAlive));
         assert_eq!(
-            liveness.turn((20_001, NEVER), || panic!("not looked at")),
+            liveness.turn(20_001, NEVER, || panic!("not looked at")),
             Err(LivenessFailure::NotServiced {
                 interval_ns: 10_001
             })
@@ -185,15 +186,15 @@ mod tests {
     fn driver_liveness_depends_on_when_its_heartbeat_last_changed() {
         let mut liveness = Liveness::new(LIMITS, 1_000_000, 0);
         // The driver's wall clock steps back. The changed value still counts as a heartbeat.
-        assert_eq!(liveness.turn((9_000, NEVER), || 5), Ok(Due::KeepAlive));
-        assert_eq!(liveness.turn((19_000, NEVER), || 5), Ok(Due::KeepAlive));
+        assert_eq!(liveness.turn(9_000, NEVER, || 5), Ok(Due::KeepAlive));
+        assert_eq!(liveness.turn(19_000, NEVER, || 5), Ok(Due::KeepAlive));
         assert_eq!(
-            liveness.turn((19_017, NEVER), || 5),
+            liveness.turn(19_017, NEVER, || 5),
             Err(LivenessFailure::DriverSilent { age_ms: 0 })
         );
         let mut liveness = Liveness::new(LIMITS, 5, 0);
         assert_eq!(
-            liveness.turn((17, NEVER), || -1),
+            liveness.turn(17, NEVER, || -1),
             Err(LivenessFailure::DriverShutdown)
         );
     }
@@ -204,10 +205,10 @@ mod tests {
     fn a_stalled_client_continues_if_another_thread_kept_its_heartbeat() {
         let mut liveness = Liveness::new(LIMITS, 1, 0);
         assert_eq!(liveness.stalled_ns(60_000, 55_000), 60_000);
-        assert_eq!(liveness.turn((60_000, 55_000), || 2), Ok(Due::KeepAlive));
+        assert_eq!(liveness.turn(60_000, 55_000, || 2), Ok(Due::KeepAlive));
         assert_eq!(liveness.stalled_ns(60_017, 55_000), 0, "that is over");
         assert_eq!(
-            liveness.turn((70_001, 55_000), || 2),
+            liveness.turn(70_001, 55_000, || 2),
             Err(LivenessFailure::NotServiced {
                 interval_ns: 10_001
             })

@@ -132,7 +132,8 @@ impl ClientConductor {
         context: Context,
         mut handlers: Handlers,
         cnc: Cnc,
-        (now, names): (Now, Option<&RegionMapper>),
+        now: Now,
+        names: Option<&RegionMapper>,
     ) -> Result<(Self, Arc<Link>), ClientError> {
         context.check_against(cnc.client_liveness_timeout_ns())?;
         let ring = mpsc::Producer::open(cnc.to_driver().clone())
@@ -410,7 +411,7 @@ impl ConductorState {
             .postpone(self.liveness.stalled_ns(now.mono_ns, stand_in_ns));
         let due = self
             .liveness
-            .turn((now.mono_ns, stand_in_ns), || cnc.driver_heartbeat_ms());
+            .turn(now.mono_ns, stand_in_ns, || cnc.driver_heartbeat_ms());
         let due = due.map_err(|failure| self.liveness_error(failure))?;
         if due == Due::Nothing {
             return Ok(0);
@@ -453,7 +454,7 @@ impl ConductorState {
     /// Reports an error that no call returns to the application's error handler.
     fn report(&mut self, error: &ClientError) {
         self.handlers
-            .error(error, (&mut self.error_limiter, self.now_ns));
+            .error(error, &mut self.error_limiter, self.now_ns);
     }
 
     /// Removes all handlers, so that none is called again.

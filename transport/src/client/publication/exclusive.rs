@@ -22,7 +22,7 @@ pub struct ExclusivePublication {
 }
 
 impl ExclusivePublication {
-    pub(crate) fn new((appender, facts): (Appender, PublicationInfo)) -> Self {
+    pub(crate) fn new(appender: Appender, facts: PublicationInfo) -> Self {
         Self { appender, facts }
     }
 

@@ -23,7 +23,7 @@ pub struct Publication {
 }
 
 impl Publication {
-    pub(super) fn new((appender, facts): (ConcurrentAppender, PublicationInfo)) -> Self {
+    pub(super) fn new(appender: ConcurrentAppender, facts: PublicationInfo) -> Self {
         Self {
             appender,
             facts: Arc::new(facts),

@@ -165,7 +165,8 @@ impl DriverCounters {
     /// Allocates a counter that describes one stream.
     pub(crate) fn stream(
         &mut self,
-        (type_id, name): (i32, &str),
+        type_id: i32,
+        name: &str,
         key: &StreamKey<'_>,
         ids: Ids,
         value: i64,
@@ -177,7 +178,8 @@ impl DriverCounters {
     /// Allocates a channel status counter, set to ACTIVE. Its label includes the bound address.
     pub(crate) fn channel(
         &mut self,
-        (type_id, name): (i32, &str),
+        type_id: i32,
+        name: &str,
         channel: &str,
         bound: &str,
         registration_id: i64,
@@ -222,7 +224,8 @@ impl DriverCounters {
     pub(crate) fn moved_address(
         &mut self,
         name: &str,
-        (channel_status_id, former_id): (i32, i32),
+        channel_status_id: i32,
+        former_id: i32,
         address: &str,
     ) -> Result<AllocatedCounter, Refusal> {
         let registration_id = self.keys.get(former_id as usize).map_or(0, |key| key.1);

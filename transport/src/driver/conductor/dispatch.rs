@@ -70,7 +70,8 @@ composite! {
 
 impl Components {
     pub(crate) fn new(
-        (cnc, path): (Cnc, &Path),
+        cnc: Cnc,
+        path: &Path,
         loss_report: LossReport,
         names: Names,
         rng: &mut Rng,

@@ -41,8 +41,8 @@ impl EncryptionReports {
         encryption: &Encryption,
     ) -> Result<(Self, (Counters, Sender<Report>)), Refusal> {
         let key = Announcement::key(encryption);
-        let sockets = allocate(context, (type_id::ENCRYPTED_SOCKETS, 0), &key, "")?;
-        let mut add = |kind| allocate(context, (kind, 0), &[], "").map(|counter| counter.word);
+        let sockets = allocate(context, type_id::ENCRYPTED_SOCKETS, 0, &key, "")?;
+        let mut add = |kind| allocate(context, kind, 0, &[], "").map(|counter| counter.word);
         let counters = Counters {
             sockets: sockets.word,
             plain_dropped: add(type_id::PLAIN_DATAGRAMS_DROPPED)?,
@@ -81,7 +81,7 @@ impl EncryptionReports {
                 Report::Linked(text, counts) => {
                     let since = context.now_ms().to_le_bytes();
                     // If the counters are used up, the link works without being shown.
-                    let datagrams = allocate(context, (type_id::LINK_DATAGRAMS, 0), &since, &text);
+                    let datagrams = allocate(context, type_id::LINK_DATAGRAMS, 0, &since, &text);
                     self.links.extend(datagrams.map(|datagrams| ShownLink {
                         text,
                         counts,
@@ -108,8 +108,9 @@ impl EncryptionReports {
             link.datagrams.word.store_release(datagrams);
             let failures = link.counts.failures.load_acquire();
             if failures > 0 && link.failures.is_none() {
-                let kind = (type_id::LINK_FAILURES, link.datagrams.id.into());
-                link.failures = allocate(context, kind, &[], &link.text).ok();
+                let link_id = link.datagrams.id.into();
+                link.failures =
+                    allocate(context, type_id::LINK_FAILURES, link_id, &[], &link.text).ok();
             }
             if let Some(counter) = &link.failures {
                 counter.word.store_release(failures);
@@ -125,13 +126,14 @@ pub(super) fn announce_plain(context: &mut Context, traffic: PlainTraffic) -> Re
         PlainTraffic::Loopback => "on loopback only",
         PlainTraffic::Anywhere => "encryption.mode is off",
     };
-    allocate(context, (type_id::PLAIN_TRAFFIC, 0), &[], text).map(drop)
+    allocate(context, type_id::PLAIN_TRAFFIC, 0, &[], text).map(drop)
 }
 
 /// Allocates a counter whose label is that of its type, followed by `text` if there is any.
 fn allocate(
     context: &mut Context,
-    (type_id, reference_id): (i32, i64),
+    type_id: i32,
+    reference_id: i64,
     key: &[u8],
     text: &str,
 ) -> Result<AllocatedCounter, Refusal> {

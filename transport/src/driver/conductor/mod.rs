@@ -75,7 +75,7 @@ pub struct DriverConductor {
 
 /// A callback that receives the token of a client's termination request, and returns whether the
 /// driver should terminate.
-pub type TerminationValidator = Box<dyn FnMut(&[u8]) -> bool + Send>;
+pub(crate) type TerminationValidator = Box<dyn FnMut(&[u8]) -> bool + Send>;
 
 /// The conductor's CnC file, its queues of events and its stall tracker.
 pub(crate) struct ConductorParts {
@@ -114,6 +114,10 @@ impl DriverConductor {
         }
     }
 
+    pub(crate) fn set_termination_validator(&mut self, validator: TerminationValidator) {
+        self.commands.set_validator(validator);
+    }
+
     pub(crate) fn disable_prefaulting(&mut self) {
         self.context.prefaults.disable();
     }
@@ -129,12 +133,12 @@ impl DriverConductor {
         encryption: Encryption,
     ) -> Result<(KeyWorker, [Box<Links>; 2]), Refusal> {
         let context = &mut self.context;
-        let (reports, for_agents) = EncryptionReports::new(context, &encryption)?;
+        let (reports, (counters, report_sender)) = EncryptionReports::new(context, &encryption)?;
         self.encryption = Some(reports);
         context.policy = Policy::new(encryption.settings().clone());
         let silence_ns = context.settings.image_liveness_timeout.0;
         let (worker, [sender, receiver, resolver]) =
-            encryption.start(for_agents, &context.reply.events, silence_ns);
+            encryption.start(counters, report_sender, &context.reply.events, silence_ns);
         self.components.encrypt_gossip(resolver);
         Ok((worker, [sender, receiver]))
     }

@@ -94,17 +94,12 @@ struct GroupKey {
 }
 
 impl GroupKey {
-    fn new(
-        (owner, generation): (Index, u32),
-        suite: &Suite,
-        rng: &mut Ratchet,
-        now_ns: i64,
-    ) -> Self {
+    fn new(owner: Index, generation: u32, suite: &Suite, rng: &mut Ratchet, now_ns: i64) -> Self {
         let secret = rng.secret();
         let index = owner.of_generation(generation);
         Self {
             generation,
-            sealer: Sealer::new(suite, (Kind::GroupData, index), secret.clone()),
+            sealer: Sealer::new(suite, Kind::GroupData, index, secret.clone()),
             secret,
             made_ns: now_ns,
         }
@@ -126,7 +121,7 @@ impl GroupKeys {
     pub(super) fn new(owner: Index, suite: Suite, mut rng: Ratchet, now_ns: i64) -> Self {
         Self {
             owner,
-            current: GroupKey::new((owner, 0), &suite, &mut rng, now_ns),
+            current: GroupKey::new(owner, 0, &suite, &mut rng, now_ns),
             suite,
             rng,
             next: None,
@@ -139,7 +134,7 @@ impl GroupKeys {
 
     fn successor(&mut self, now_ns: i64) -> GroupKey {
         let generation = self.next.as_ref().unwrap_or(&self.current).generation + 1;
-        GroupKey::new((self.owner, generation), &self.suite, &mut self.rng, now_ns)
+        GroupKey::new(self.owner, generation, &self.suite, &mut self.rng, now_ns)
     }
 
     /// Changes to a secret that nobody has yet, because a receiver may have lost its trust.

@@ -100,7 +100,8 @@ pub(super) fn on_frame(
 /// receiver does not have their secret.
 pub(super) fn open(
     shared: &mut Shared,
-    (route, index): (Route, Index),
+    route: Route,
+    index: Index,
     run: Run<'_>,
     frames: &mut [u8],
 ) -> Option<(Opening, Peer)> {
@@ -108,7 +109,7 @@ pub(super) fn open(
     let peer = link.sender();
     let opening = membership
         .opener(index)?
-        .open_run((Kind::GroupData, index), run, frames);
+        .open_run(Kind::GroupData, index, run, frames);
     if opening.datagrams > 0 {
         membership.on_used(index);
     }

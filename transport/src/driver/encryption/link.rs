@@ -57,7 +57,7 @@ pub(crate) struct Sealer {
 }
 
 impl Sealer {
-    pub(super) fn new(suite: &Suite, (kind, index): (Kind, Index), secret: Secret) -> Self {
+    pub(super) fn new(suite: &Suite, kind: Kind, index: Index, secret: Secret) -> Self {
         Self {
             suite: suite.clone(),
             kind,
@@ -152,14 +152,15 @@ impl Opener {
     /// rejected, and before one of another kind or index.
     pub(super) fn open_run(
         &mut self,
-        expected: (Kind, Index),
+        kind: Kind,
+        index: Index,
         run: Run<'_>,
         frames: &mut [u8],
     ) -> Opening {
         let mut opening = Opening::default();
         for datagram in run.bytes.chunks(run.segment.max(1)) {
             let sealed = match Message::parse(datagram) {
-                Some(Message::Data(it)) if (it.kind, it.index) == expected => it,
+                Some(Message::Data(it)) if (it.kind, it.index) == (kind, index) => it,
                 _ => break,
             };
             opening.taken += datagram.len();
@@ -215,7 +216,7 @@ mod tests {
             key_bits,
             ..Suite::new(Cipher::Graviola)
         };
-        let sealer = Sealer::new(&suite, (Kind::Data, Index([1; 3])), [1; 32].into());
+        let sealer = Sealer::new(&suite, Kind::Data, Index([1; 3]), [1; 32].into());
         (sealer, Opener::new(&suite, [1; 32].into(), first))
     }
 

@@ -94,12 +94,13 @@ impl Links {
         protection: Protection,
         addresses: Addresses,
     ) {
-        let group = addresses
+        let (group, keys) = addresses
             .group
-            .map(|it| self.handshakes.enter_group(it, self.shared.now_ns));
+            .map(|it| self.handshakes.enter_group(it, self.shared.now_ns))
+            .unwrap_or_default();
         self.shared
             .sockets
-            .insert(socket, protection, addresses, group.unwrap_or_default());
+            .insert(socket, protection, addresses, group, keys);
         self.shared.reporter.counters.sockets.fetch_add(1);
     }
 
@@ -200,13 +201,14 @@ impl Links {
         net: &mut NetOut,
         frame: &[u8],
         target: Target,
-        (recipient, demand): (Binding, Demand),
+        recipient: Binding,
+        demand: Demand,
     ) -> Result<Option<Ticket>, Full> {
         let ((socket, to), now_ns) = (target, self.shared.now_ns);
         let Self {
             shared, handshakes, ..
         } = self;
-        let ticket = match way(shared, handshakes, target, recipient, (1, demand)) {
+        let ticket = match way(shared, handshakes, target, recipient, 1, demand) {
             Way::None => return Ok(None),
             Way::Plain => socket.send_copy(net, frame, to)?,
             Way::Sealed(sealer) => {
@@ -230,7 +232,8 @@ impl Links {
     pub(super) fn reserve(
         &mut self,
         socket: Socket,
-        (span, segment): (&Span, Option<u16>),
+        span: &Span,
+        segment: Option<u16>,
         count: usize,
     ) -> Result<(), Full> {
         if self.shared.sockets.get(socket).is_none() {
@@ -243,11 +246,13 @@ impl Links {
     pub(super) fn send_run(
         &mut self,
         net: &mut NetOut,
-        (span, segment): (&Span, Option<u16>),
+        span: &Span,
+        segment: Option<u16>,
         target: Target,
         recipient: Binding,
     ) -> Result<Option<Ticket>, Full> {
-        let ((step, datagrams), now_ns) = (cut(span, segment), self.shared.now_ns);
+        let ((socket, to), now_ns) = (target, self.shared.now_ns);
+        let (step, datagrams) = cut(span, segment);
         let Self {
             shared, handshakes, ..
         } = self;
@@ -256,15 +261,16 @@ impl Links {
             handshakes,
             target,
             recipient,
-            (datagrams, Demand::Soon),
+            datagrams,
+            Demand::Soon,
         ) {
             Way::None => return Ok(None),
-            Way::Plain => queue_run(net, (span, segment), target)?,
+            Way::Plain => queue_run(net, span, segment, socket, to)?,
             Way::Sealed(sealer) => {
-                let fill = |sealed: &mut [u8]| seal_run(sealer, (span, step), sealed);
+                let fill = |sealed: &mut [u8]| seal_run(sealer, span, step, sealed);
                 let sealed = self.pool.write(span.len() + datagrams * OVERHEAD, fill)?;
                 let segment = segment.map(|length| length + OVERHEAD as u16);
-                let ticket = queue_run(net, (&sealed, segment), target)?;
+                let ticket = queue_run(net, &sealed, segment, socket, to)?;
                 self.pool.on_queued(ticket, step + OVERHEAD);
                 shared
                     .reporter
@@ -274,7 +280,7 @@ impl Links {
                 ticket
             }
         };
-        self.events.run_out((span, step), target.1, now_ns);
+        self.events.run_out(span, step, to, now_ns);
         Ok(Some(ticket))
     }
 
@@ -302,10 +308,12 @@ impl Links {
 fn way<'a>(
     shared: &'a mut Shared,
     handshakes: &mut Handshakes,
-    (socket, to): Target,
+    target: Target,
     recipient: Binding,
-    (datagrams, demand): (usize, Demand),
+    datagrams: usize,
+    demand: Demand,
 ) -> Way<'a> {
+    let (socket, to) = target;
     let Some(sealed) = shared.sockets.get(socket) else {
         return Way::Plain;
     };
@@ -324,7 +332,7 @@ fn way<'a>(
         return Way::None;
     };
     let (table, now_ns) = (&mut shared.table, shared.now_ns);
-    if let Some(index) = table.for_sending(route, (datagrams, may_be_plain), now_ns) {
+    if let Some(index) = table.for_sending(route, datagrams, may_be_plain, now_ns) {
         let found = shared.table.get(socket, index);
         let allowed = found.filter(|it| recipient.allows(it.peer));
         return allowed.map_or(Way::None, |it| Way::Sealed(&mut it.sealer));
@@ -348,7 +356,7 @@ fn cut(span: &Span, segment: Option<u16>) -> (usize, usize) {
 }
 
 /// Copies each `step` bytes of `frames` into a datagram in `sealed`, and seals it there.
-fn seal_run(sealer: &mut Sealer, (frames, step): (&Span, usize), sealed: &mut [u8]) {
+fn seal_run(sealer: &mut Sealer, frames: &Span, step: usize, sealed: &mut [u8]) {
     for (datagram, at) in sealed.chunks_mut(step + OVERHEAD).zip((0..).step_by(step)) {
         let length = datagram.len() - OVERHEAD;
         let read = frames

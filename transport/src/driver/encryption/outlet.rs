@@ -80,7 +80,7 @@ impl<'a> Outlet<'a> {
         frame: &[u8],
         to: Option<SocketAddr>,
     ) -> Result<Option<Ticket>, Full> {
-        self.copy(frame, (socket, to), Demand::Now)
+        self.copy(frame, socket, to, Demand::Now)
     }
 
     /// Like [`Self::send_copy`], to an address that only an arriving datagram has named.
@@ -91,19 +91,20 @@ impl<'a> Outlet<'a> {
         frame: &[u8],
         to: SocketAddr,
     ) -> Result<Option<Ticket>, Full> {
-        self.copy(frame, (socket, Some(to)), Demand::Reply)
+        self.copy(frame, socket, Some(to), Demand::Reply)
     }
 
     #[inline]
     fn copy(
         &mut self,
         frame: &[u8],
-        (socket, to): (Socket, Option<SocketAddr>),
+        socket: Socket,
+        to: Option<SocketAddr>,
         demand: Demand,
     ) -> Result<Option<Ticket>, Full> {
         match &mut self.links {
             None => socket.send_copy(self.net, frame, to).map(Some),
-            Some(links) => links.send_copy(self.net, frame, (socket, to), (self.recipient, demand)),
+            Some(links) => links.send_copy(self.net, frame, (socket, to), self.recipient, demand),
         }
     }
 
@@ -112,12 +113,13 @@ impl<'a> Outlet<'a> {
     pub(crate) fn send_run(
         &mut self,
         socket: Socket,
-        run: (&Span, Option<u16>),
+        span: &Span,
+        segment: Option<u16>,
         to: Option<SocketAddr>,
     ) -> Result<Option<Ticket>, Full> {
         match &mut self.links {
-            None => queue_run(self.net, run, (socket, to)).map(Some),
-            Some(links) => links.send_run(self.net, run, (socket, to), self.recipient),
+            None => queue_run(self.net, span, segment, socket, to).map(Some),
+            Some(links) => links.send_run(self.net, span, segment, (socket, to), self.recipient),
         }
     }
 
@@ -126,12 +128,13 @@ impl<'a> Outlet<'a> {
     pub(crate) fn reserve(
         &mut self,
         socket: Socket,
-        run: (&Span, Option<u16>),
+        span: &Span,
+        segment: Option<u16>,
         count: usize,
     ) -> Result<(), Full> {
         match &mut self.links {
             None => Ok(()),
-            Some(links) => links.reserve(socket, run, count),
+            Some(links) => links.reserve(socket, span, segment, count),
         }
     }
 
@@ -165,8 +168,10 @@ impl<'a> Outlet<'a> {
 #[inline]
 pub(super) fn queue_run(
     net: &mut NetOut,
-    (span, segment): (&Span, Option<u16>),
-    (socket, to): (Socket, Option<SocketAddr>),
+    span: &Span,
+    segment: Option<u16>,
+    socket: Socket,
+    to: Option<SocketAddr>,
 ) -> Result<Ticket, Full> {
     match segment {
         Some(segment) => socket.send_segments(net, span.clone(), segment, to),

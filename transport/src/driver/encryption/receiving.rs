@@ -46,12 +46,12 @@ impl Receiving<'_> {
             }
             (Some(Message::Data(sealed)), Some(group)) if !group.is_sender => {
                 let route = (run.socket, group.address, sealed.index.owner());
-                return self.open_group((route, sealed.index), run, scratch);
+                return self.open_group(route, sealed.index, run, scratch);
             }
             (Some(Message::First(hello)), None)
                 if [hello.owner, hello.member] == [Index::NONE; 2] =>
             {
-                handshakes.on_first(shared, self.net, (from, run.from), &hello);
+                handshakes.on_first(shared, self.net, from, run.from, &hello);
             }
             (
                 Some(Message::First(hello)),
@@ -64,14 +64,14 @@ impl Receiving<'_> {
                 // Every sender of the group gets the message.
                 if hello.owner == tag {
                     let route = (run.socket, address, hello.member);
-                    handshakes.on_first(shared, self.net, (route, run.from), &hello);
+                    handshakes.on_first(shared, self.net, route, run.from, &hello);
                 }
             }
             (Some(Message::Second(index, body)), _) => {
                 handshakes.on_second(shared, from, index, body)
             }
             (Some(Message::Third(index, body)), _) => {
-                handshakes.on_third(shared, self.net, (from, index), body);
+                handshakes.on_third(shared, self.net, from, index, body);
             }
             (Some(Message::Cookie(index, cookie)), None) => {
                 handshakes.on_cookie(run.socket, index, cookie);
@@ -113,7 +113,7 @@ impl Receiving<'_> {
         } else {
             run.from = route.1;
         }
-        let opening = link.opener.open_run((Kind::Data, index), run, scratch);
+        let opening = link.opener.open_run(Kind::Data, index, run, scratch);
         if opening.datagrams > 0 {
             (link.active_ns, link.third) = (now_ns, None);
             if !link.is_confirmed {
@@ -126,18 +126,19 @@ impl Receiving<'_> {
             scratch[..opening.length].fill(0);
             return (opening.taken, None);
         }
-        opened(shared, (&opening, peer), run, scratch)
+        opened(shared, &opening, peer, run, scratch)
     }
 
     fn open_group<'r>(
         &mut self,
-        (route, index): (Route, Index),
+        route: Route,
+        index: Index,
         run: Run<'r>,
         scratch: &'r mut [u8],
     ) -> Received<'r> {
         let shared = &mut *self.shared;
-        if let Some((opening, peer)) = groups::open(shared, (route, index), run, scratch) {
-            return opened(shared, (&opening, peer), run, scratch);
+        if let Some((opening, peer)) = groups::open(shared, route, index, run, scratch) {
+            return opened(shared, &opening, peer, run, scratch);
         }
         shared.reporter.counters.unknown_index.fetch_add(1);
         if !shared.table.is_linked(route) {
@@ -150,7 +151,8 @@ impl Receiving<'_> {
 /// Counts the result of opening the first datagrams of a run, and returns their frames.
 fn opened<'r>(
     shared: &Shared,
-    (opening, peer): (&Opening, Peer),
+    opening: &Opening,
+    peer: Peer,
     run: Run<'r>,
     frames: &'r [u8],
 ) -> Received<'r> {

@@ -93,7 +93,8 @@ impl Encryption {
     /// is forgotten after `silence_ns`.
     pub(in crate::driver) fn start(
         mut self,
-        (counters, reports): (Counters, Sender<Report>),
+        counters: Counters,
+        reports: Sender<Report>,
         events: &EventLog,
         silence_ns: i64,
     ) -> (KeyWorker, [Box<Links>; 3]) {

@@ -103,7 +103,8 @@ impl Sockets {
         socket: Socket,
         protection: Protection,
         addresses: Addresses,
-        (group, keys): (Option<Group>, Option<GroupKeys>),
+        group: Option<Group>,
+        keys: Option<GroupKeys>,
     ) {
         let sealed = SealedSocket {
             protection,

@@ -178,7 +178,8 @@ impl Table {
     pub(super) fn for_sending(
         &mut self,
         route: Route,
-        (datagrams, may_be_plain): (usize, bool),
+        datagrams: usize,
+        may_be_plain: bool,
         now_ns: i64,
     ) -> Option<Index> {
         let linked = self.routes.get_mut(&route)?;

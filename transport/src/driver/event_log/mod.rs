@@ -187,7 +187,7 @@ impl EventLog {
             self.run_in(run, now_ns);
         }
         peek_staged(cycle.net, &mut [0; CAPTURED], |head, len, to| {
-            self.frame(OUTGOING, (head, len), to, now_ns);
+            self.frame(OUTGOING, head, len, to, now_ns);
         });
     }
 
@@ -195,7 +195,7 @@ impl EventLog {
     pub(super) fn run_in(&self, run: Run<'_>, now_ns: i64) {
         if self.wants_frames() {
             for Datagram { bytes, from, .. } in run.datagrams() {
-                self.frame(INCOMING, (bytes, bytes.len()), Some(from), now_ns);
+                self.frame(INCOMING, bytes, bytes.len(), Some(from), now_ns);
             }
         }
     }
@@ -203,17 +203,12 @@ impl EventLog {
     /// Logs a datagram that is sent.
     pub(super) fn frame_out(&self, bytes: &[u8], to: Option<SocketAddr>, now_ns: i64) {
         if self.wants_frames() {
-            self.frame(OUTGOING, (bytes, bytes.len()), to, now_ns);
+            self.frame(OUTGOING, bytes, bytes.len(), to, now_ns);
         }
     }
 
     /// Logs datagrams of `segment` bytes each that are sent.
-    pub(super) fn run_out(
-        &self,
-        (span, segment): (&Span, usize),
-        to: Option<SocketAddr>,
-        now_ns: i64,
-    ) {
+    pub(super) fn run_out(&self, span: &Span, segment: usize, to: Option<SocketAddr>, now_ns: i64) {
         if !self.wants_frames() {
             return;
         }
@@ -221,7 +216,7 @@ impl EventLog {
             let len = segment.min(span.len() - at);
             let head = &mut [0; CAPTURED][..len.min(CAPTURED)];
             if span.region().read(span.offset() + at, head).is_ok() {
-                self.frame(OUTGOING, (head, len), to, now_ns);
+                self.frame(OUTGOING, head, len, to, now_ns);
             }
         }
     }
@@ -230,7 +225,8 @@ impl EventLog {
     fn frame(
         &self,
         Direction { any, nak }: Direction,
-        (bytes, len): (&[u8], usize),
+        bytes: &[u8],
+        len: usize,
         peer: Option<SocketAddr>,
         now_ns: i64,
     ) {

@@ -295,13 +295,16 @@ impl Receiver {
     fn remove_image(&mut self, id: i64) {
         self.agenda.remove(id);
         if let Some(image) = self.images.remove(id) {
-            let stream = (image.stream_id, image.session_id);
+            let (stream_id, session_id) = (image.stream_id, image.session_id);
             self.by_session
-                .remove(&(image.endpoint, stream.0, stream.1, id));
+                .remove(&(image.endpoint, stream_id, session_id, id));
             if let Some(endpoint) = self.endpoints.get_mut(image.endpoint.0) {
-                endpoint
-                    .dispatcher
-                    .remove_image(stream, id, image.is_end_of_stream());
+                endpoint.dispatcher.remove_image(
+                    stream_id,
+                    session_id,
+                    id,
+                    image.is_end_of_stream(),
+                );
             }
         }
         self.queues

@@ -144,7 +144,8 @@ impl Dispatcher {
     /// Removes a session's image, unless another image has replaced it.
     pub(super) fn remove_image(
         &mut self,
-        (stream_id, session_id): (i32, i32),
+        stream_id: i32,
+        session_id: i32,
         image: i64,
         is_end: bool,
     ) {
@@ -225,13 +226,13 @@ mod tests {
         dispatcher.add(7, None);
         assert_eq!(dispatcher.on_data(7, 1, true), OnData::Drop);
         dispatcher.add_image(7, 1, 42);
-        dispatcher.remove_image((7, 1), 41, false);
+        dispatcher.remove_image(7, 1, 41, false);
         assert_eq!(
             dispatcher.on_data(7, 1, false),
             OnData::Insert(42),
             "another image's removal"
         );
-        dispatcher.remove_image((7, 1), 42, false);
+        dispatcher.remove_image(7, 1, 42, false);
         assert_eq!(dispatcher.on_data(7, 1, false), OnData::Drop);
         dispatcher.forget(7, 1, State::CoolDown);
         assert_eq!(dispatcher.on_data(7, 1, false), OnData::ElicitSetup);

@@ -97,7 +97,8 @@ impl Endpoint {
     pub(super) fn elicit_setup(
         &mut self,
         net: &mut Outlet<'_>,
-        (stream_id, session_id): (i32, i32),
+        stream_id: i32,
+        session_id: i32,
         data: &Datagram<'_>,
         now_ns: i64,
     ) {
@@ -179,7 +180,8 @@ impl Endpoint {
     pub(super) fn on_linked(
         &mut self,
         net: &mut Outlet<'_>,
-        (socket, address): (Socket, SocketAddr),
+        socket: Socket,
+        address: SocketAddr,
         now_ns: i64,
     ) {
         let control = Some(ReceiveControl::Explicit(address));

@@ -48,7 +48,7 @@ impl Receiver {
                 if let Some(scratch) = &mut stamped
                     && let Some(stamps) = self.stamps_of(run.socket)
                 {
-                    run = stamps.stamped((run, arrived_ns), scratch, cycle.now.epoch_ns);
+                    run = stamps.stamped(run, arrived_ns, scratch, cycle.now.epoch_ns);
                 }
                 bytes += run.bytes.len();
                 received += self.receive_run(run, peer, &mut net, now_ns);
@@ -141,7 +141,7 @@ impl Receiver {
         match endpoint.dispatcher.on_data(stream_id, session_id, is_end) {
             OnData::Drop => ReceiveOutcome::Taken,
             OnData::ElicitSetup => {
-                endpoint.elicit_setup(net, (stream_id, session_id), &run.first(), now_ns);
+                endpoint.elicit_setup(net, stream_id, session_id, &run.first(), now_ns);
                 self.endpoint_agenda.wake(endpoint.id.0);
                 ReceiveOutcome::Taken
             }

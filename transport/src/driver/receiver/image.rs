@@ -233,7 +233,7 @@ impl Image {
             let whole = if self.inserter.is_untouched(position) {
                 self.track_missing(position, now_ns);
                 let room = self.over_run_position - position;
-                joined::extend(datagram, walked, run, (shape.term_length(), room))
+                joined::extend(datagram, walked, run, shape.term_length(), room)
             } else if position < self.complete {
                 // The datagram is a duplicate, or it begins inside padding. Subscribers may be
                 // polling the bytes that it covers, so none of it is copied.

@@ -15,7 +15,8 @@ pub(super) fn extend(
     first: &DataDatagram<'_>,
     span: TermSpan,
     run: &Run<'_>,
-    (term_length, room): (i32, i64),
+    term_length: i32,
+    room: i64,
 ) -> TermSpan {
     let begin = first.header();
     let mut whole = span;

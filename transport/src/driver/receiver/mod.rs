@@ -182,11 +182,11 @@ impl Receiver {
             return 0;
         };
         let work = links.poll(cycle.net);
-        while let Some(route) = links.take_linked() {
-            let id = self.by_socket.get(&route.0);
+        while let Some((socket, address)) = links.take_linked() {
+            let id = self.by_socket.get(&socket);
             if let Some(endpoint) = id.and_then(|id| self.endpoints.get_mut(id.0)) {
                 let net = &mut Outlet::new(cycle.net, Some(links));
-                endpoint.on_linked(net, route, cycle.now.mono_ns);
+                endpoint.on_linked(net, socket, address, cycle.now.mono_ns);
             }
         }
         work

@@ -421,7 +421,7 @@ fn error_frames_are_ignored_while_the_queue_of_the_conductor_is_full() {
 fn a_duty_cycle_that_fills_the_send_queue_counts_as_work() {
     let (mut sender, _near) = sender();
     let mut held_io = HeldNet::new();
-    let endpoint = Endpoint::new((ENDPOINT, held_io.socket()), one().0, false, None, 0);
+    let endpoint = Endpoint::new(ENDPOINT, held_io.socket(), one(), false, None, 0);
     sender.endpoints.insert(ENDPOINT.0, endpoint);
     let (mut buffer, _, seed) = publication(settings(), 0);
     sender.add_stream(seed, 0);
@@ -442,10 +442,10 @@ fn setups_sent(streams: i32, destinations: u16, step_ns: i64) -> Vec<i32> {
     let (mut sender, _near) = sender();
     let mut held_io = HeldNet::new();
     let socket = held_io.socket();
-    let mut endpoint = Endpoint::new((ENDPOINT, socket), SendTarget::Manual, false, None, 0);
+    let mut endpoint = Endpoint::new(ENDPOINT, socket, SendTarget::Manual, false, None, 0);
     for port in 1..=destinations {
         let address = SocketAddr::from(([10, 0, 0, 2], port));
-        endpoint.add_destination(port.into(), (Some(address), false), 0);
+        endpoint.add_destination(port.into(), Some(address), false, 0);
     }
     sender.endpoints.insert(ENDPOINT.0, endpoint);
     for session_id in 0..streams {
@@ -488,8 +488,14 @@ fn a_stream_with_more_destinations_than_the_room_left_does_not_starve() {
 #[test]
 fn a_status_message_from_port_zero_adds_no_dynamic_destination() {
     let mut held_io = HeldNet::new();
-    let ids = (ENDPOINT, held_io.socket());
-    let mut endpoint = Endpoint::new(ids, SendTarget::Dynamic, false, None, 0);
+    let mut endpoint = Endpoint::new(
+        ENDPOINT,
+        held_io.socket(),
+        SendTarget::Dynamic,
+        false,
+        None,
+        0,
+    );
     for (receiver_id, port) in [(1, 0), (2, 20_000)] {
         let from = SocketAddr::from(([10, 0, 0, 2], port));
         endpoint.on_status_message(&status_message(receiver_id), from, 0);

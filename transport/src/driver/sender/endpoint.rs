@@ -88,7 +88,8 @@ pub(super) struct Datagrams<'a> {
 
 impl Endpoint {
     pub(super) fn new(
-        (id, socket): (SendEndpointId, Socket),
+        id: SendEndpointId,
+        socket: Socket,
         target: SendTarget,
         group: bool,
         count: Option<Word64>,
@@ -174,7 +175,7 @@ impl Endpoint {
         let target = match &self.targets {
             Targets::One { address, .. } => Some(*address),
             Targets::Many(destinations) => {
-                net.reserve(socket, (span, segment), destinations.list.len())?;
+                net.reserve(socket, span, segment, destinations.list.len())?;
                 None
             }
         };
@@ -185,7 +186,7 @@ impl Endpoint {
             {
                 return Ok(false);
             }
-            let ticket = net.send_run(socket, (span, segment), to)?;
+            let ticket = net.send_run(socket, span, segment, to)?;
             Ok(ticket.map(&mut on_ticket).is_some())
         })
     }
@@ -334,7 +335,8 @@ impl Endpoint {
     pub(super) fn add_destination(
         &mut self,
         registration_id: i64,
-        (address, is_named): (Option<SocketAddr>, bool),
+        address: Option<SocketAddr>,
+        is_named: bool,
         now_ns: i64,
     ) {
         if let Targets::Many(destinations) = &mut self.targets {

@@ -1,7 +1,7 @@
 //! The in-flight sends of one stream. The sender position advances only after the kernel has
 //! accepted the bytes.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, ops::Range};
 
 /// The maximum number of in-flight batches per stream.
 pub(super) const IN_FLIGHT_MAX: usize = 64;
@@ -85,11 +85,11 @@ impl InFlightBatches {
 
     /// Records a batch that was submitted as `sends` sends. A batch without destinations counts as
     /// sent.
-    pub(super) fn staged(&mut self, (begin, end): (i64, i64), sends: usize) -> SendProgress {
+    pub(super) fn staged(&mut self, positions: Range<i64>, sends: usize) -> SendProgress {
         self.batches.push_back(Batch {
             id: self.next_id,
-            begin,
-            end,
+            begin: positions.start,
+            end: positions.end,
             sends_left: sends,
         });
         self.next_id += 1;
@@ -137,9 +137,9 @@ mod tests {
     #[test]
     fn the_position_is_the_end_of_the_contiguous_completed_prefix() {
         let mut flights = InFlightBatches::new();
-        assert_eq!(flights.staged((0, 100), 1), SendProgress::Waiting);
-        assert_eq!(flights.staged((100, 200), 2), SendProgress::Waiting);
-        assert_eq!(flights.staged((200, 300), 1), SendProgress::Waiting);
+        assert_eq!(flights.staged(0..100, 1), SendProgress::Waiting);
+        assert_eq!(flights.staged(100..200, 2), SendProgress::Waiting);
+        assert_eq!(flights.staged(200..300, 1), SendProgress::Waiting);
         assert_eq!(flights.ended(2, SendExtent::All), SendProgress::Waiting);
         assert_eq!(flights.ended(0, SendExtent::All), SendProgress::Upto(100));
         assert_eq!(flights.ended(1, SendExtent::All), SendProgress::Waiting);
@@ -150,8 +150,8 @@ mod tests {
     #[test]
     fn a_refused_send_invalidates_all_later_sends_in_flight() {
         let mut flights = InFlightBatches::new();
-        flights.staged((0, 100), 1);
-        flights.staged((100, 200), 1);
+        flights.staged(0..100, 1);
+        flights.staged(100..200, 1);
         assert_eq!(
             flights.ended(0, SendExtent::None),
             SendProgress::Refused(None)
@@ -161,7 +161,7 @@ mod tests {
             SendProgress::Waiting,
             "it is void"
         );
-        flights.staged((0, 100), 1);
+        flights.staged(0..100, 1);
         assert_eq!(flights.ended(2, SendExtent::All), SendProgress::Upto(100));
     }
 
@@ -170,8 +170,8 @@ mod tests {
     #[test]
     fn a_partly_sent_batch_advances_the_position_only_if_no_earlier_send_is_outstanding() {
         let mut flights = InFlightBatches::new();
-        flights.staged((0, 96), 1);
-        flights.staged((96, 192), 1);
+        flights.staged(0..96, 1);
+        flights.staged(96..192, 1);
         assert_eq!(
             flights.ended(0, SendExtent::Some(32)),
             SendProgress::Refused(Some(32))
@@ -181,8 +181,8 @@ mod tests {
             SendProgress::Waiting,
             "it is void"
         );
-        flights.staged((32, 96), 1);
-        flights.staged((96, 192), 1);
+        flights.staged(32..96, 1);
+        flights.staged(96..192, 1);
         assert_eq!(
             flights.ended(3, SendExtent::Some(32)),
             SendProgress::Refused(None)
@@ -192,7 +192,7 @@ mod tests {
             SendProgress::Waiting,
             "it is void"
         );
-        flights.staged((32, 96), 2);
+        flights.staged(32..96, 2);
         assert_eq!(
             flights.ended(4, SendExtent::Some(32)),
             SendProgress::Refused(None)
@@ -202,20 +202,20 @@ mod tests {
     #[test]
     fn after_a_refusal_no_later_batch_competes_with_the_first() {
         let mut flights = InFlightBatches::new();
-        flights.staged((0, 100), 1);
+        flights.staged(0..100, 1);
         flights.ended(0, SendExtent::None);
         assert!(flights.has_room());
-        flights.staged((0, 100), 1);
+        flights.staged(0..100, 1);
         assert!(!flights.has_room());
         flights.ended(1, SendExtent::All);
-        flights.staged((100, 200), 1);
+        flights.staged(100..200, 1);
         assert!(flights.has_room());
     }
 
     #[test]
     fn a_batch_without_receivers_counts_as_sent() {
         assert_eq!(
-            InFlightBatches::new().staged((0, 64), 0),
+            InFlightBatches::new().staged(0..64, 0),
             SendProgress::Upto(64)
         );
     }

@@ -271,7 +271,7 @@ impl Sender {
                 is_named,
             } => {
                 if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
-                    endpoint.add_destination(registration_id, (address, is_named), now_ns);
+                    endpoint.add_destination(registration_id, address, is_named, now_ns);
                 }
             }
             ToSender::RemoveDestinations {
@@ -308,9 +308,15 @@ impl Sender {
         let (addresses, local) = (Addresses::of(&seed.socket, to), seed.socket.local_address());
         match Socket::adopt(cycle.net, seed.socket, Interest::Receive) {
             Ok(socket) => {
-                let ids = (seed.id, socket);
                 let (group, count) = (seed.group, seed.destination_count);
-                let mut endpoint = Endpoint::new(ids, seed.target, group, count, cycle.now.mono_ns);
+                let mut endpoint = Endpoint::new(
+                    seed.id,
+                    socket,
+                    seed.target,
+                    group,
+                    count,
+                    cycle.now.mono_ns,
+                );
                 if let Some(old) = self.endpoints.remove(seed.id.0) {
                     self.by_socket.remove(&old.socket);
                     self.users.remove_socket(old.socket);

@@ -54,7 +54,8 @@ pub(super) fn cut(
     scanner: &Scanner,
     position: i64,
     window: i64,
-    (mtu, datagrams_max): (i32, i32),
+    mtu: i32,
+    datagrams_max: i32,
 ) -> RunScan {
     let window = i32::try_from(window).unwrap_or(i32::MAX);
     let (first, mut has_filler) = scanner.scan_datagram(position, window.min(mtu));
@@ -137,7 +138,7 @@ mod tests {
     fn cut_all(scanner: &Scanner, end: i64, window: i64) -> (Vec<(i64, i32)>, usize) {
         let (mut position, mut runs, mut datagrams) = (0, 0, Vec::new());
         while position < end {
-            let RunScan::Run(run) = cut(scanner, position, window, (MTU, i32::MAX)) else {
+            let RunScan::Run(run) = cut(scanner, position, window, MTU, i32::MAX) else {
                 panic!("everything is committed up to {end}, not at {position}");
             };
             assert!(run.length <= BYTES_MAX && i64::from(run.length) <= window);
@@ -267,7 +268,7 @@ mod tests {
         for _ in 0..10 {
             publish(&mut appender, 1_000);
         }
-        let RunScan::Run(run) = cut(&scanner, 0, 10_000, (MTU, 3)) else {
+        let RunScan::Run(run) = cut(&scanner, 0, 10_000, MTU, 3) else {
             panic!("there is something");
         };
         assert_eq!(

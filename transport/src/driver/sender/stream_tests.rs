@@ -73,13 +73,12 @@ pub(super) fn settings() -> SenderSettings {
     }
 }
 
-pub(super) fn one() -> (SendTarget, bool) {
+pub(super) fn one() -> SendTarget {
     let address = SocketAddr::from(([10, 0, 0, 2], 20_000));
-    let target = SendTarget::One {
+    SendTarget::One {
         address,
         connected: true,
-    };
-    (target, false)
+    }
 }
 
 /// Returns a publication that starts at position `start`: its log buffer, the conductor's handle to
@@ -120,7 +119,7 @@ pub(super) fn publication(
 
 impl Fixture {
     fn new() -> Self {
-        Self::with(one(), settings(), 0)
+        Self::with(one(), false, settings(), 0)
     }
 
     /// Returns a stream with one connected receiver.
@@ -131,13 +130,13 @@ impl Fixture {
         fixture
     }
 
-    fn with((target, group): (SendTarget, bool), settings: SenderSettings, start: i64) -> Self {
+    fn with(target: SendTarget, group: bool, settings: SenderSettings, start: i64) -> Self {
         let (mut buffer, conductor, seed) = publication(settings, start);
         let (position, limit) = (seed.counters.position.clone(), seed.counters.limit.clone());
         let mut held_io = HeldNet::new();
-        let ids = (ENDPOINT, held_io.socket());
+        let socket = held_io.socket();
         Self {
-            endpoint: Endpoint::new(ids, target, group, None, 0),
+            endpoint: Endpoint::new(ENDPOINT, socket, target, group, None, 0),
             stream: Stream::new(seed, group, 0).unwrap(),
             held_io,
             system: SenderSystem::for_test(),
@@ -288,7 +287,7 @@ fn setups_repeat_until_a_receiver_answers_and_are_then_sent_only_on_request() {
 /// that subscribes just after the first one gets its image before data flows.
 #[test]
 fn a_new_stream_to_a_group_sends_setups_briefly_after_the_first_answer() {
-    let mut fixture = Fixture::with((one().0, true), settings(), 0);
+    let mut fixture = Fixture::with(one(), true, settings(), 0);
     fixture.sent_turn(0);
     fixture.receive_status(0, 0, 0);
     let sent: Vec<_> = (1..400)
@@ -395,7 +394,7 @@ fn a_frame_longer_than_what_is_left_of_the_window_waits() {
 #[test]
 fn padding_travels_as_its_header_and_the_position_moves_past_it() {
     let start = i64::from(TERM) - 1_024;
-    let mut fixture = Fixture::with(one(), settings(), start);
+    let mut fixture = Fixture::with(one(), false, settings(), start);
     fixture.sent_turn(0);
     fixture.receive_status(0, start, 0);
     fixture.publish(1, 400);
@@ -442,7 +441,7 @@ fn heartbeats_carry_the_state_of_the_stream() {
 fn a_status_message_is_accepted_from_half_a_term_behind_to_one_and_a_half_ahead() {
     let half = i64::from(TERM / 2);
     let start = i64::from(TERM) * 3;
-    let fixture = Fixture::with(one(), settings(), start);
+    let fixture = Fixture::with(one(), false, settings(), start);
     let is_plausible = |position| fixture.stream.is_plausible(&message(0, position));
     assert!(is_plausible(start - half) && is_plausible(start + 3 * half));
     assert!(!is_plausible(start - half - 32) && !is_plausible(start + 3 * half + 32));
@@ -524,7 +523,7 @@ fn a_delayed_retransmission_is_dropped_if_its_data_leaves_the_window() {
         ..settings()
     };
     for (rounds, resent) in [(2, vec![(0, 640)]), (4, vec![])] {
-        let mut fixture = Fixture::with(one(), delayed.clone(), 0);
+        let mut fixture = Fixture::with(one(), false, delayed.clone(), 0);
         fixture.turn(0);
         fixture.receive_status(0, 0, 0);
         fixture.publish(1, 608);
@@ -563,10 +562,10 @@ fn a_long_retransmission_does_not_block_new_data() {
 
 #[test]
 fn a_refused_multicast_send_is_repeated() {
-    let (target, _) = one();
+    let target = one();
     let endpoint = |target, group| {
         let mut held_io = HeldNet::new();
-        Endpoint::new((ENDPOINT, held_io.socket()), target, group, None, 0)
+        Endpoint::new(ENDPOINT, held_io.socket(), target, group, None, 0)
     };
     assert!(endpoint(target.clone(), true).has_one_target());
     assert!(!endpoint(target, true).is_unicast());
@@ -576,7 +575,7 @@ fn a_refused_multicast_send_is_repeated() {
 /// Without destinations, the position still advances up to the sender limit (03 §2.11).
 #[test]
 fn a_stream_without_destinations_still_advances() {
-    let mut fixture = Fixture::with((SendTarget::Manual, true), settings(), 0);
+    let mut fixture = Fixture::with(SendTarget::Manual, true, settings(), 0);
     fixture.receive_status(0, 0, 0);
     fixture.publish(3, 600);
     assert!(fixture.turn(0).is_empty());
@@ -584,7 +583,7 @@ fn a_stream_without_destinations_still_advances() {
     let destination = SocketAddr::from(([10, 0, 0, 3], 1));
     fixture
         .endpoint
-        .add_destination(9, (Some(destination), false), 0);
+        .add_destination(9, Some(destination), false, 0);
     fixture.publish(1, 600);
     let sends = fixture.turn(MS);
     assert_eq!(data(&sends), [(3 * 640, 640)]);
@@ -598,7 +597,7 @@ fn spies_alone_advance_the_stream_but_an_impossible_position_is_ignored() {
         spies_simulate_connection: true,
         ..settings()
     };
-    let mut fixture = Fixture::with(one(), settings, 0);
+    let mut fixture = Fixture::with(one(), false, settings, 0);
     fixture.conductor.set_spies(Some(4_096));
     fixture.sent_turn(0);
     assert_eq!(
@@ -618,7 +617,7 @@ fn spies_do_not_wait_for_a_receiver_whose_destination_is_gone() {
         spies_simulate_connection: true,
         ..settings()
     };
-    let mut fixture = Fixture::with((SendTarget::Manual, true), settings, 0);
+    let mut fixture = Fixture::with(SendTarget::Manual, true, settings, 0);
     fixture.receive_status(0, 0, 0);
     fixture.conductor.set_spies(Some(4_096));
     fixture.turn(MS);

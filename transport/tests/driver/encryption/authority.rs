@@ -71,7 +71,7 @@ fn assert_refused(start: impl Fn() -> Drivers, other: usize, parameter: &str, ca
 #[test]
 fn drivers_that_list_no_key_connect_and_no_answer_is_longer_than_its_cause() {
     let mut drivers = lossy(all_signed(2)).start();
-    let mut line = drivers.line((0, 1), &format!("{UNICAST}|peers=members"));
+    let mut line = drivers.line(0, 1, &format!("{UNICAST}|peers=members"));
     drivers.exchange(&mut line, 100, 100);
     let wire = drivers.take_wire();
     let handshakes = wire.iter().filter(|it| it.kind() > 0x82);
@@ -104,7 +104,7 @@ fn listed_and_signed_keys_work_side_by_side_and_a_driver_without_either_part_see
     for (from, to) in [(0, 1), (1, 0), (1, 2), (2, 1)] {
         let mut drivers = start();
         let channel = format!("aeron:udp?endpoint=10.0.0.{}:20000", to + 1);
-        let mut line = drivers.line((from, to), &channel);
+        let mut line = drivers.line(from, to, &channel);
         drivers.exchange(&mut line, 10, 100);
         let has_certificates = kinds(&drivers).iter().any(|it| *it >= 0x88);
         assert_eq!(has_certificates, from == 2 || to == 2);
@@ -164,7 +164,7 @@ fn a_revoked_key_is_refused_even_if_it_is_listed() {
 #[test]
 fn listed_keys_give_way_to_signed_ones_under_load_without_a_lost_datagram() {
     let mut drivers = Plan::of(2).start();
-    let mut line = drivers.line((0, 1), UNICAST);
+    let mut line = drivers.line(0, 1, UNICAST);
     let listed = trust_file([(0, 0), (1, 0)]);
     let steps: [(&str, &dyn Fn(usize) -> String); 4] = [
         (TRUSTED, &|_| listed.clone() + &revoking(&[])),
@@ -188,7 +188,7 @@ fn listed_keys_give_way_to_signed_ones_under_load_without_a_lost_datagram() {
 fn revoking_a_key_or_its_authority_ends_its_links_within_a_second() {
     for (revoker, revokes_authority) in [(0, false), (1, false), (0, true), (1, true)] {
         let mut drivers = all_signed(2).start();
-        let mut line = drivers.line((0, 1), UNICAST);
+        let mut line = drivers.line(0, 1, UNICAST);
         let trusted = match revokes_authority {
             true => {
                 let revoked = revoking(&[]).replace("@authority", "@revoked");

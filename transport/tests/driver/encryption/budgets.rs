@@ -20,10 +20,10 @@ fn cost(mode: EncryptionMode, io: BackendChoice) -> u64 {
         all.find(|it| it.type_id() == type_id)
             .map_or(0, |it| it.value())
     };
-    exchange(&mut turns, &mut streams, (2_000, |_| 1_344));
+    exchange(&mut turns, &mut streams, 2_000, |_| 1_344);
     turns.allocated = 0;
     let handshakes = count(&turns, type_id::HANDSHAKES);
-    let work = exchange(&mut turns, &mut streams, (10_000, |_| 1_344));
+    let work = exchange(&mut turns, &mut streams, 10_000, |_| 1_344);
     say(&format!("{mode:?}, {io:?}: {work:?}"));
     // A machine that stalls for a second makes the link be renewed, which does allocate.
     assert!(turns.allocated == 0 || count(&turns, type_id::HANDSHAKES) > handshakes);

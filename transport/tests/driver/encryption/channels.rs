@@ -63,7 +63,7 @@ fn every_kind_of_channel_and_of_frame_travels_sealed() {
         requests,
         manual(&mut drivers, &[1, 2]),
         dynamic(&mut drivers, &[1, 2]),
-        drivers.line((0, 1), &format!("{UNICAST}|cc=cubic")),
+        drivers.line(0, 1, &format!("{UNICAST}|cc=cubic")),
     ];
     for line in &mut lines {
         drivers.exchange(line, 100, 1_376);
@@ -122,7 +122,7 @@ fn the_longest_datagrams_and_runs_fit_into_udp() {
     let mut drivers = plan.start();
     for (port, mtu) in [(1, 65_472), (2, 1_024)] {
         let channel = format!("aeron:udp?endpoint=10.0.0.2:2000{port}|mtu={mtu}");
-        let mut line = drivers.line((0, 1), &channel);
+        let mut line = drivers.line(0, 1, &channel);
         drivers.exchange(&mut line, 200_000 / mtu, mtu - 32);
     }
     assert_eq!(drivers.world.counter(0, SystemCounter::ShortSends), 0);
@@ -137,7 +137,7 @@ fn nonces(change: impl FnOnce(&mut Plan)) -> ((usize, usize), u64) {
     change(&mut plan);
     let mut drivers = plan.start();
     for _ in 0..2 {
-        let mut line = drivers.line((0, 1), UNICAST);
+        let mut line = drivers.line(0, 1, UNICAST);
         drivers.exchange(&mut line, 100, 1_376);
         assert!(drivers.world.counter(0, SystemCounter::RetransmitsSent) > 0);
         drivers.restart(0);
@@ -166,7 +166,7 @@ fn keys_change_and_links_are_renewed_by_use_and_by_age_without_a_lost_message() 
         let mut plan = lossy(Plan::of(2));
         plan.limits = Some((datagrams, Nanos(seconds * SECOND as i64)));
         let mut drivers = plan.start();
-        let mut line = drivers.line((0, 1), &format!("{UNICAST}|mtu=64"));
+        let mut line = drivers.line(0, 1, &format!("{UNICAST}|mtu=64"));
         drivers.exchange(&mut line, messages, 32);
         for _ in 0..4 {
             drivers.exchange_for_a_second(&mut line);
@@ -316,7 +316,7 @@ fn channels_whose_requested_protection_is_impossible_are_refused() {
         let mut added = several.async_add_destination(&destination).unwrap();
         world.until("a refusal", |_| added.poll().err());
     }
-    let mut plain = drivers.line((0, 0), &format!("{group}|ats=false"));
+    let mut plain = drivers.line(0, 0, &format!("{group}|ats=false"));
     drivers.exchange(&mut plain, 1, 100);
     assert!(drivers.take_wire().iter().any(Sent::shows_payload));
 
@@ -331,7 +331,7 @@ fn two_drivers_go_from_off_to_require_and_back_one_at_a_time() {
     let mut plan = Plan::of(2);
     plan.drivers.iter_mut().for_each(|it| it.mode = Off);
     let mut drivers = plan.start();
-    let mut line = drivers.line((0, 1), UNICAST);
+    let mut line = drivers.line(0, 1, UNICAST);
     for (driver, mode, is_sealed) in [
         (0, Prefer, false),
         (1, Prefer, true),

@@ -276,7 +276,7 @@ impl Drivers {
     }
 
     /// Connects a publication on one driver to a subscription on another.
-    pub(super) fn line(&mut self, (from, to): (usize, usize), channel: &str) -> Line {
+    pub(super) fn line(&mut self, from: usize, to: usize, channel: &str) -> Line {
         let subscriptions = vec![self.world.subscribe(to, channel, STREAM)];
         let publication = self.world.publish(from, channel, STREAM);
         self.connected(publication, subscriptions)

@@ -22,10 +22,7 @@ pub(super) fn deliver(drivers: &mut Drivers, datagrams: impl IntoIterator<Item =
     let mut after_ns = 0;
     for Sent { from, to, bytes } in datagrams {
         after_ns += 20_000;
-        drivers
-            .world
-            .simulation
-            .inject(after_ns, (from, to), &bytes);
+        drivers.world.simulation.inject(after_ns, from, to, &bytes);
     }
     drivers.world.run_for(after_ns + MS);
 }
@@ -45,7 +42,7 @@ fn dropped(drivers: &Drivers) -> i64 {
 #[test]
 fn replayed_reflected_altered_and_truncated_datagrams_are_counted_and_change_nothing() {
     let mut drivers = Plan::of(2).start();
-    let mut line = drivers.line((0, 1), UNICAST);
+    let mut line = drivers.line(0, 1, UNICAST);
     drivers.exchange(&mut line, 30, 1_000);
     drivers.world.run_for(10 * MS);
     let (sealed, handshake): (Vec<_>, Vec<_>) = drivers
@@ -89,7 +86,7 @@ fn replayed_reflected_altered_and_truncated_datagrams_are_counted_and_change_not
 #[test]
 fn a_whole_conversation_replayed_to_a_restarted_receiver_makes_no_image() {
     let mut drivers = Plan::of(2).start();
-    let mut line = drivers.line((0, 1), UNICAST);
+    let mut line = drivers.line(0, 1, UNICAST);
     drivers.exchange(&mut line, 10, 100);
     let recorded = drivers.take_wire();
     drivers.restart(0);
@@ -123,7 +120,7 @@ fn a_handshake_survives_the_loss_or_the_alteration_of_each_of_its_messages() {
                 fate
             })));
         let begun_ns = drivers.world.simulation.now_ns();
-        drivers.line((0, 1), UNICAST);
+        drivers.line(0, 1, UNICAST);
         assert!(
             drivers.world.simulation.now_ns() - begun_ns < 20 * MS,
             "{kind:x} {fate:?}"
@@ -135,7 +132,7 @@ fn a_handshake_survives_the_loss_or_the_alteration_of_each_of_its_messages() {
 fn a_stream_loses_nothing_in_floods_of_handshakes_and_hints_and_no_answer_amplifies() {
     const EACH: u64 = 3_000;
     let mut drivers = Plan::of(3).start();
-    let mut line = drivers.line((0, 1), UNICAST);
+    let mut line = drivers.line(0, 1, UNICAST);
     let wire = drivers.take_wire();
     let find = |kind| wire.iter().find(|it| it.kind() == kind).unwrap().clone();
     let (first, third) = (find(0x83), find(0x85));
@@ -144,9 +141,9 @@ fn a_stream_loses_nothing_in_floods_of_handshakes_and_hints_and_no_answer_amplif
     // Each kind arrives 10,000 times a second.
     for number in 0..EACH {
         let (simulation, after_ns) = (&mut drivers.world.simulation, number * 100_000);
-        simulation.inject(after_ns, (unknown_source(number), first.to), &first.bytes);
-        simulation.inject(after_ns, (unknown_source(EACH), first.to), &[0x81; 24]);
-        simulation.inject(after_ns, (first.to, first.from), &hint);
+        simulation.inject(after_ns, unknown_source(number), first.to, &first.bytes);
+        simulation.inject(after_ns, unknown_source(EACH), first.to, &[0x81; 24]);
+        simulation.inject(after_ns, first.to, first.from, &hint);
     }
     for _ in 0..30 {
         drivers.exchange(&mut line, 5, 1_000);

@@ -68,7 +68,7 @@ fn a_driver_does_not_start_with_bad_files_or_without_entropy() {
 #[test]
 fn both_keys_are_replaced_under_load_without_a_lost_datagram() {
     let mut drivers = Plan::of(2).start();
-    let mut line = drivers.line((0, 1), UNICAST);
+    let mut line = drivers.line(0, 1, UNICAST);
     let both = trust_file([(0, 0), (1, 0), (0, 1), (1, 1)]);
     (0..2).for_each(|driver| drivers.write(driver, TRUSTED, &both));
     drivers.exchange_for_a_second(&mut line);
@@ -88,7 +88,7 @@ fn both_keys_are_replaced_under_load_without_a_lost_datagram() {
 fn removing_a_line_ends_its_links_within_a_second_in_either_direction() {
     for revoker in [0, 1] {
         let mut drivers = Plan::of(2).start();
-        let mut line = drivers.line((0, 1), UNICAST);
+        let mut line = drivers.line(0, 1, UNICAST);
         drivers.write(revoker, TRUSTED, &trust_file([(revoker, 0)]));
         drivers.world.run_for(SECOND);
         let opened = [0, 1].map(|it| drivers.count(it, type_id::BYTES_DECRYPTED));
@@ -114,13 +114,13 @@ fn a_file_that_becomes_invalid_is_reported_once_and_the_old_one_stays() {
     );
     drivers.assert_logged_once(1, &["encryption.key=`/key`", "holds no key"]);
     assert_eq!(drivers.count(1, type_id::REFUSED_KEY_FILES), 2);
-    drivers.line((0, 1), UNICAST);
+    drivers.line(0, 1, UNICAST);
 }
 
 #[test]
 fn a_trust_file_that_becomes_empty_revokes_nothing() {
     let mut drivers = Plan::of(2).start();
-    let mut line = drivers.line((0, 1), UNICAST);
+    let mut line = drivers.line(0, 1, UNICAST);
     drivers.write(1, TRUSTED, "");
     drivers.world.run_for(SECOND);
     drivers.assert_logged_once(1, &["it lists no key", "stay in use"]);

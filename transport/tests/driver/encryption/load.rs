@@ -28,15 +28,14 @@ fn flooded(source: fn(u64) -> SocketAddr) -> (Drivers, Line) {
         .map(|it| flood_source(it).ip())
         .collect();
     drivers.world.simulation.add_host("strangers", &addresses);
-    let line = drivers.line((2, 1), UNICAST);
+    let line = drivers.line(2, 1, UNICAST);
     let wire = drivers.take_wire();
     let first = wire.iter().find(|it| it.kind() == 0x83).unwrap();
     for number in 0..10_000 {
-        let route = (source(number), first.to);
         drivers
             .world
             .simulation
-            .inject(number * 50_000, route, &first.bytes);
+            .inject(number * 50_000, source(number), first.to, &first.bytes);
     }
     drivers.world.run_for(50 * MS);
     assert!(drivers.count(1, type_id::HANDSHAKES_DROPPED) > 0);
@@ -46,7 +45,7 @@ fn flooded(source: fn(u64) -> SocketAddr) -> (Drivers, Line) {
 /// Returns the virtual time that the first driver takes to connect to the second.
 fn time_to_connect(drivers: &mut Drivers, channel: &str) -> u64 {
     let begun_ns = drivers.world.simulation.now_ns();
-    drivers.line((0, 1), channel);
+    drivers.line(0, 1, channel);
     drivers.world.simulation.now_ns() - begun_ns
 }
 
@@ -83,7 +82,7 @@ fn a_cookie_lets_a_real_peer_through_a_flood_from_forged_addresses() {
     drivers
         .world
         .simulation
-        .inject(0, (elsewhere, proven.to), &proven.bytes);
+        .inject(0, elsewhere, proven.to, &proven.bytes);
     drivers.world.run_for(MS);
     let mut answers = drivers.take_wire();
     answers.retain(|it| it.to == elsewhere);
@@ -113,7 +112,7 @@ fn stray_datagrams_on_a_group_do_not_keep_a_sender_out() {
             drivers
                 .world
                 .simulation
-                .inject(after_ns, (source, group), &stray);
+                .inject(after_ns, source, group, &stray);
         }
         drivers.world.run_for(10 * MS);
         assert!(drivers.count(1, type_id::HANDSHAKES_DROPPED) > 0);

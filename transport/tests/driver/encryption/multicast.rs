@@ -183,7 +183,7 @@ fn trusted_drivers_gossip_sealed_and_an_untrusted_one_is_not_heard() {
     drivers.world.run_for(4 * SECOND);
     let known = [0, 1, 2, 3].map(|it| drivers.count(it, type_id::RESOLVER_CACHE));
     assert_eq!(known, [2, 2, 2, 0]);
-    let mut line = drivers.line((1, 2), "aeron:udp?endpoint=name2:20000");
+    let mut line = drivers.line(1, 2, "aeron:udp?endpoint=name2:20000");
     drivers.exchange(&mut line, 1, 100);
     assert!(
         drivers

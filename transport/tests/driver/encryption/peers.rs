@@ -14,7 +14,7 @@ fn a_client_cannot_use_a_channel_of_the_members_in_either_direction() {
     let mut plan = Plan::of(3);
     plan.drivers[1].peers = Peers::parse("members").unwrap();
     let mut drivers = plan.start();
-    let mut line = drivers.line((0, 1), UNICAST);
+    let mut line = drivers.line(0, 1, UNICAST);
     let to_client = "aeron:udp?endpoint=10.0.0.3:20000";
     let mut listener = drivers.world.subscribe(2, to_client, STREAM);
     let _out = drivers
@@ -34,7 +34,8 @@ fn a_client_cannot_use_a_channel_of_the_members_in_either_direction() {
     let is_proof = |it: &Sent| it.kind() == 0x85 && it.to.ip().to_string() == "10.0.0.3";
     assert!(!drivers.take_wire().iter().any(is_proof));
     drivers.line(
-        (2, 1),
+        2,
+        1,
         "aeron:udp?endpoint=10.0.0.2:20001|peers=clients,members",
     );
 }
@@ -89,7 +90,7 @@ fn a_plain_peer_is_reported_once_where_encryption_is_required() {
 #[test]
 fn a_peer_that_had_encryption_and_is_silent_is_not_told_to_turn_it_on() {
     let mut drivers = Plan::of(2).start();
-    let _line = drivers.line((0, 1), UNICAST);
+    let _line = drivers.line(0, 1, UNICAST);
     // The peer has not opened this port yet, as after a restart.
     let silent = "aeron:udp?endpoint=10.0.0.2:20001";
     let _publication = drivers.world.publish(0, silent, STREAM);
@@ -104,7 +105,7 @@ fn a_peer_that_had_encryption_and_is_silent_is_not_told_to_turn_it_on() {
 fn a_trusted_peer_cannot_write_into_the_session_of_another() {
     let mut drivers = Plan::of(3).start();
     let channel = format!("{UNICAST}|session-id=5|init-term-id=0|term-id=0|term-offset=0");
-    let mut line = drivers.line((0, 1), &channel);
+    let mut line = drivers.line(0, 1, &channel);
     // This publication sends data, because its other destination answers.
     let several = channel.replace("endpoint=10.0.0.2:20000", "control-mode=manual");
     let other = drivers.world.publish(2, &several, STREAM);
@@ -165,7 +166,7 @@ fn publications_to_one_address_keep_their_own_peers_and_an_image_names_its_sende
     let other = drivers
         .world
         .publish(0, &format!("{UNICAST}|peers=clients"), STREAM);
-    let mut line = drivers.line((0, 1), &format!("{UNICAST}|peers=members"));
+    let mut line = drivers.line(0, 1, &format!("{UNICAST}|peers=members"));
     drivers.world.run_for(10 * MS);
     let images = line.subscriptions[0].images().iter();
     let names: Vec<_> = images.map(|it| it.info().peer_name()).collect();
@@ -176,7 +177,7 @@ fn publications_to_one_address_keep_their_own_peers_and_an_image_names_its_sende
 #[test]
 fn a_peer_that_has_gone_is_not_reported_as_one_without_encryption() {
     let mut drivers = Plan::of(2).start();
-    let _line = drivers.line((0, 1), UNICAST);
+    let _line = drivers.line(0, 1, UNICAST);
     drivers.restart(1);
     drivers.world.run_for(7 * SECOND);
     assert_eq!(drivers.log(0), []);
@@ -188,7 +189,7 @@ fn a_receiver_that_prefers_encryption_sends_no_handshake_to_a_plain_sender() {
     let mut plan = Plan::of(2);
     (plan.drivers[0].mode, plan.drivers[1].mode) = (EncryptionMode::Off, EncryptionMode::Prefer);
     let mut drivers = plan.start();
-    drivers.line((0, 1), UNICAST);
+    drivers.line(0, 1, UNICAST);
     drivers.world.run_for(3 * SECOND);
     let wire = drivers.take_wire();
     assert!(!wire.is_empty() && wire.iter().all(|it| it.kind() < 0x80));

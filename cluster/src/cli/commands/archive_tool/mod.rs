@@ -309,7 +309,7 @@ impl ArchiveDirFlags {
         let mut tool = ArchiveTool::open(&mut disk, &FileRegions, &self.dir)?;
         let held = writes.then(|| self.lock()).transpose()?;
         if let Some((me, lock)) = &held {
-            tool = tool.take_over((*me, lock.previous()))?;
+            tool = tool.take_over(*me, lock.previous())?;
         }
         let report = work(&mut tool, &reading)?;
         reading.end();

@@ -40,14 +40,18 @@ pub(crate) struct Commands {
 }
 
 impl Commands {
-    pub(crate) fn new(ring: Consumer, validator: TerminationValidator, now_ns: i64) -> Self {
+    pub(crate) fn new(ring: Consumer, now_ns: i64) -> Self {
         Self {
             ring,
             order: CommandScheduler::default(),
             blocked: (0, now_ns),
-            validator,
+            validator: Box::new(|_| false),
             is_termination_requested: false,
         }
+    }
+
+    pub(super) fn set_validator(&mut self, validator: TerminationValidator) {
+        self.validator = validator;
     }
 
     pub(super) fn has_work(&self) -> bool {

@@ -101,7 +101,8 @@ impl References {
         let destinations = self.destination.as_ref().zip(earlier.destination.as_ref());
         self.ids.contains(&earlier.own_id)
             || self.tags.iter().any(|tag| earlier.tags.contains(tag))
-            || self.owner_id == earlier.owner_id && destinations.is_some_and(may_be_equal)
+            || self.owner_id == earlier.owner_id
+                && destinations.is_some_and(|(one, other)| may_be_equal(one, other))
     }
 
     /// Returns whether this command removes the resource whose destinations an `earlier` one
@@ -112,7 +113,7 @@ impl References {
 }
 
 /// Returns whether two endpoints are the same, or one is an address that the other may resolve to.
-fn may_be_equal((one, other): (&HostPort, &HostPort)) -> bool {
+fn may_be_equal(one: &HostPort, other: &HostPort) -> bool {
     let is_mixed = one.literal().is_some() != other.literal().is_some();
     one.text == other.text || is_mixed && one.port == other.port
 }

@@ -187,8 +187,13 @@ impl ReceiveEndpoints {
             .map_or_else(String::new, |socket| socket.local_address().to_string());
         let mut batch = context.counters.batch();
         let status = batch.add(|counters| {
-            let kind = (type_id::RECEIVE_CHANNEL_STATUS, "rcv-channel");
-            counters.channel(kind, uri, &bound, registration_id)
+            counters.channel(
+                type_id::RECEIVE_CHANNEL_STATUS,
+                "rcv-channel",
+                uri,
+                &bound,
+                registration_id,
+            )
         })?;
         let opened = match socket {
             Some(socket) => {
@@ -207,7 +212,8 @@ impl ReceiveEndpoints {
                 context,
                 &channel,
                 registration_id,
-                (socket, protection),
+                socket,
+                protection,
                 local_address,
             );
             destinations.push(own);
@@ -368,7 +374,8 @@ impl ReceiveEndpoints {
             context,
             channel,
             registration_id,
-            (socket, protection),
+            socket,
+            protection,
             local_address,
         );
         endpoint.destinations.push(own);
@@ -499,7 +506,8 @@ impl ReceiveEndpoints {
     pub(crate) fn rebind(
         &mut self,
         context: &mut Context,
-        (id, destination): (ReceiveEndpointId, i64),
+        id: ReceiveEndpointId,
+        destination: i64,
         mut channel: UdpChannel,
         mut socket: SocketToken,
     ) -> Result<(), Refusal> {
@@ -509,22 +517,15 @@ impl ReceiveEndpoints {
         let old = old.ok_or_else(|| closing(NAME))?;
         traffic_class::apply(&mut socket, &endpoint.channel.uri)?;
         let protection = context.policy.of_destination(&endpoint.channel, &channel)?;
-        let (ids, bound) = (
-            (endpoint.status.id, old.local_address.id),
-            socket.local_address(),
-        );
+        let (status_id, former_id) = (endpoint.status.id, old.local_address.id);
+        let bound = socket.local_address().to_string();
         let counter =
-            (context.counters).moved_address("rcv-local-sockaddr", ids, &bound.to_string())?;
+            (context.counters).moved_address("rcv-local-sockaddr", status_id, former_id, &bound)?;
         if let Some(control) = old.control.as_ref().and_then(PeerAddress::address) {
             (channel.local_data, channel.local_control) = (control, control);
         }
-        let (new, seed) = new_destination(
-            context,
-            &channel,
-            destination,
-            (socket, protection),
-            counter,
-        );
+        let (new, seed) =
+            new_destination(context, &channel, destination, socket, protection, counter);
         let old = std::mem::replace(old, new);
         // Only the socket that came with the subscription has the endpoint's channel.
         if endpoint.channel.uri == channel.uri {
@@ -545,7 +546,8 @@ fn new_destination(
     context: &mut Context,
     channel: &UdpChannel,
     registration_id: i64,
-    (socket, protection): (SocketToken, Option<Protection>),
+    socket: SocketToken,
+    protection: Option<Protection>,
     local_address: AllocatedCounter,
 ) -> (Destination, ReceiveDestination) {
     let port = socket.local_address().port();

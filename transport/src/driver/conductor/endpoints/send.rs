@@ -151,7 +151,7 @@ impl SendEndpoints {
         traffic_class::confirm(uri, &channel.uri)?;
         let mtu = add.params.mtu_length.value;
         context.policy.check_mtu(&existing.channel, mtu)?;
-        sockets::check_mtu(settings, mtu, ("endpoint", uri), existing.send_buffer)
+        sockets::check_mtu(settings, mtu, "endpoint", uri, existing.send_buffer)
     }
 
     /// Returns the blocking operation that binds a channel's send socket.
@@ -204,12 +204,7 @@ impl SendEndpoints {
             add.params.mtu_length.value,
             socket.granted().send_buffer_bytes,
         );
-        sockets::check_mtu(
-            &context.settings,
-            mtu,
-            ("channel", &channel.uri),
-            send_buffer,
-        )?;
+        sockets::check_mtu(&context.settings, mtu, "channel", &channel.uri, send_buffer)?;
         let protection = context.policy.of_endpoint(&channel)?;
         self.last_id += 1;
         let id = SendEndpointId(self.last_id);
@@ -218,8 +213,13 @@ impl SendEndpoints {
         let bound = SocketAddr::new(source.unwrap_or(any), port).to_string();
         let mut batch = context.counters.batch();
         let status = batch.add(|counters| {
-            let kind = (type_id::SEND_CHANNEL_STATUS, "snd-channel");
-            counters.channel(kind, uri, &bound, registration_id)
+            counters.channel(
+                type_id::SEND_CHANNEL_STATUS,
+                "snd-channel",
+                uri,
+                &bound,
+                registration_id,
+            )
         })?;
         let local_address = batch.add(|counters| {
             let name = "snd-local-sockaddr";
@@ -239,8 +239,13 @@ impl SendEndpoints {
             SendTarget::One { .. } => None,
             SendTarget::Manual | SendTarget::Dynamic => {
                 let counter = batch.add(|counters| {
-                    let kind = (type_id::MDC_DESTINATIONS, "mdc-num-dest");
-                    counters.channel(kind, uri, "", registration_id)
+                    counters.channel(
+                        type_id::MDC_DESTINATIONS,
+                        "mdc-num-dest",
+                        uri,
+                        "",
+                        registration_id,
+                    )
                 })?;
                 counter.word.store_release(0);
                 Some(counter)
@@ -487,10 +492,14 @@ impl SendEndpoints {
         let (channel, bound) = (&mut endpoint.channel, socket.local_address());
         configure(&mut socket, channel)?;
         let protection = context.policy.of_endpoint(channel)?;
-        let ids = (endpoint.status.id, endpoint.local_address.id);
-        endpoint.local_address =
-            (context.counters).moved_address("snd-local-sockaddr", ids, &bound.to_string())?;
-        context.free_counter(ids.1);
+        let (status_id, former_id) = (endpoint.status.id, endpoint.local_address.id);
+        endpoint.local_address = (context.counters).moved_address(
+            "snd-local-sockaddr",
+            status_id,
+            former_id,
+            &bound.to_string(),
+        )?;
+        context.free_counter(former_id);
         context.ports.on_closed(endpoint.port);
         context.ports.on_bound(bound.port());
         (channel.local_data, channel.local_control) = (moved.local_data, moved.local_control);

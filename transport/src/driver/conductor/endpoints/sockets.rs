@@ -78,7 +78,8 @@ pub(super) fn socket_options(
 pub(crate) fn check_mtu(
     settings: &DriverSettings,
     mtu: i32,
-    (whose, uri): (&str, &ChannelUri),
+    whose: &str,
+    uri: &ChannelUri,
     granted: usize,
 ) -> Result<(), Refusal> {
     let (whose, buffer) = match socket_options(settings, uri)?.send_buffer_bytes {

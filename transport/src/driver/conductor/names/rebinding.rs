@@ -222,7 +222,7 @@ fn replace(
     match owner {
         SocketOwner::Send(id) => peers.send.rebind(context, id, &channel, socket)?,
         SocketOwner::Receive(id, destination) => {
-            (peers.receive).rebind(context, (id, destination), channel, socket)?;
+            (peers.receive).rebind(context, id, destination, channel, socket)?;
         }
     }
     context.count(SystemCounter::ResolutionChanges);

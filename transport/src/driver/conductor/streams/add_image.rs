@@ -97,8 +97,14 @@ impl NewImage<'_> {
         let loss = LossDetector::new(nak_delay);
 
         let mut batch = context.counters.batch();
-        let about = (correlation_id, join, is_adaptive);
-        let counters = image_counters(&mut batch, request, about, self.subscription)?;
+        let counters = image_counters(
+            &mut batch,
+            request,
+            correlation_id,
+            join,
+            is_adaptive,
+            self.subscription,
+        )?;
         batch.keep();
         let seed = ReceiverSeed {
             endpoint: request.endpoint,
@@ -214,7 +220,9 @@ impl NewImage<'_> {
 fn image_counters(
     batch: &mut Batch<'_>,
     request: &ImageRequest,
-    (correlation_id, join, is_adaptive): (i64, i64, bool),
+    correlation_id: i64,
+    join: i64,
+    is_adaptive: bool,
     subscription: &Subscription,
 ) -> Result<ImageCounters, Refusal> {
     let key = StreamKey {
@@ -224,15 +232,17 @@ fn image_counters(
         channel: subscription.channel.as_bytes(),
     };
     let ids = Ids::new(correlation_id, subscription.client_id);
-    let mut make = |kind, value| batch.add(|counters| counters.stream(kind, &key, ids, value));
+    let mut make = |type_id, name, value| {
+        batch.add(|counters| counters.stream(type_id, name, &key, ids, value))
+    };
     Ok(ImageCounters {
-        high_water_mark: make((type_id::RECEIVER_HWM, "rcv-hwm"), join)?,
-        position: make((type_id::RECEIVER_POSITION, "rcv-pos"), join)?,
-        naks_sent: make((type_id::RECEIVER_NAKS_SENT, "rcv-naks-sent"), 0)?,
+        high_water_mark: make(type_id::RECEIVER_HWM, "rcv-hwm", join)?,
+        position: make(type_id::RECEIVER_POSITION, "rcv-pos", join)?,
+        naks_sent: make(type_id::RECEIVER_NAKS_SENT, "rcv-naks-sent", 0)?,
         congestion: match is_adaptive {
             true => Some([
-                make((type_id::PER_IMAGE, "rcv-cc-cubic-rtt"), 0)?,
-                make((type_id::PER_IMAGE, "rcv-cc-cubic-wnd"), 0)?,
+                make(type_id::PER_IMAGE, "rcv-cc-cubic-rtt", 0)?,
+                make(type_id::PER_IMAGE, "rcv-cc-cubic-wnd", 0)?,
             ]),
             false => None,
         },

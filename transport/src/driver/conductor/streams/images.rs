@@ -236,7 +236,6 @@ impl PublicationImage {
         let end = self.log.shape().position(gap.term_id, gap.term_offset) + i64::from(gap.length);
         if end > self.reported_to {
             self.reported_to = end;
-            let gap = (gap.term_id, gap.term_offset, gap.length);
             report.observe(&mut self.reported, gap, now.epoch_ms());
         }
     }

@@ -99,13 +99,16 @@ pub(crate) fn link(
         owner_id: subscription.client_id,
         reference_id: stream.id,
     };
-    let kind = (type_id::SUBSCRIBER_POSITION, "sub-pos");
-    let position = context.counters.stream(kind, &key, ids, join)?;
+    let position =
+        context
+            .counters
+            .stream(type_id::SUBSCRIBER_POSITION, "sub-pos", &key, ids, join)?;
     let (params, position_id) = (&subscription.params, position.id);
     let mut subscriber = Subscriber::new(
         subscription_id,
         position,
-        (params.is_tether, params.is_rejoin),
+        params.is_tether,
+        params.is_rejoin,
         timeouts(context, stream.untethered, params.untethered),
         context.now_ns(),
     );

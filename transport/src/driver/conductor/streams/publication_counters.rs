@@ -33,8 +33,8 @@ impl NewPublication<'_> {
         } else {
             "pub-pos (concurrent)"
         };
-        let position = self.counter(batch, (type_id::PUBLISHER_POSITION, name), start)?;
-        let limit = self.counter(batch, (type_id::PUBLISHER_LIMIT, "pub-lmt"), start)?;
+        let position = self.counter(batch, type_id::PUBLISHER_POSITION, name, start)?;
+        let limit = self.counter(batch, type_id::PUBLISHER_LIMIT, "pub-lmt", start)?;
         Ok((position, limit))
     }
 
@@ -51,12 +51,13 @@ impl NewPublication<'_> {
             ids.push(counter.id);
             counter.word
         };
-        let mut make = |kind, value| self.counter(batch, kind, value).map(&mut keep);
+        let mut make =
+            |type_id, name, value| self.counter(batch, type_id, name, value).map(&mut keep);
         let counters = SenderCounters {
-            position: make((type_id::SENDER_POSITION, "snd-pos"), start)?,
-            limit: make((type_id::SENDER_LIMIT, "snd-lmt"), start)?,
-            back_pressure: make((type_id::SENDER_BPE, "snd-bpe"), 0)?,
-            naks_received: make((type_id::SENDER_NAKS_RECEIVED, "snd-naks-received"), 0)?,
+            position: make(type_id::SENDER_POSITION, "snd-pos", start)?,
+            limit: make(type_id::SENDER_LIMIT, "snd-lmt", start)?,
+            back_pressure: make(type_id::SENDER_BPE, "snd-bpe", 0)?,
+            naks_received: make(type_id::SENDER_NAKS_RECEIVED, "snd-naks-received", 0)?,
             receivers: receivers.map(keep),
         };
         Ok((counters, ids))
@@ -80,19 +81,27 @@ impl NewPublication<'_> {
             owner_id: NO_OWNER,
             ..self.ids()
         };
-        let kind = (type_id::FLOW_CONTROL_RECEIVERS, "fc-receivers");
         batch
-            .add(|counters| counters.stream(kind, &key, ids, 0))
+            .add(|counters| {
+                counters.stream(
+                    type_id::FLOW_CONTROL_RECEIVERS,
+                    "fc-receivers",
+                    &key,
+                    ids,
+                    0,
+                )
+            })
             .map(Some)
     }
 
     fn counter(
         self,
         batch: &mut Batch<'_>,
-        kind: (i32, &str),
+        type_id: i32,
+        name: &str,
         value: i64,
     ) -> Result<AllocatedCounter, Refusal> {
-        batch.add(|counters| counters.stream(kind, &self.key(), self.ids(), value))
+        batch.add(|counters| counters.stream(type_id, name, &self.key(), self.ids(), value))
     }
 
     fn key(&self) -> StreamKey<'_> {

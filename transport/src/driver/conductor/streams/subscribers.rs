@@ -59,7 +59,8 @@ impl Subscriber {
     pub(crate) fn new(
         subscription_id: i64,
         position: AllocatedCounter,
-        (is_tether, is_rejoin): (bool, bool),
+        is_tether: bool,
+        is_rejoin: bool,
         timeouts: UntetheredTimeouts,
         now_ns: i64,
     ) -> Self {
@@ -234,7 +235,7 @@ mod tests {
             resting_ns: 10 * SECOND,
         };
         (
-            Subscriber::new(id, position.clone(), (is_tether, is_rejoin), timeouts, 0),
+            Subscriber::new(id, position.clone(), is_tether, is_rejoin, timeouts, 0),
             position,
         )
     }

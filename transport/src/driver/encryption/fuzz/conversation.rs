@@ -185,7 +185,7 @@ impl Network {
         let encryption = loaded.expect("the files are valid").audited(&audit);
         let (worker, [sender, receiver, _]) = encryption
             .with_lower_limits(2, Nanos(3 * SECOND))
-            .start((counters(), unbounded().0), &EventLog::default(), 0);
+            .start(counters(), unbounded().0, &EventLog::default(), 0);
         Self {
             ends: [(sender, SENDER), (receiver, RECEIVER)]
                 .map(|(links, end)| End::new(links, end, is_multicast)),
@@ -253,7 +253,7 @@ impl Network {
         let (net, target) = (&mut end.held.net, (end.socket, None));
         let sent = end
             .links
-            .send_copy(net, &frame, target, (end.peer, Demand::Now));
+            .send_copy(net, &frame, target, end.peer, Demand::Now);
         sent.expect("the queue is emptied after each step");
         self.ends[1 - from].awaited.insert(frame);
         self.run();

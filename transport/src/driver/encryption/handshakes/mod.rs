@@ -251,7 +251,7 @@ impl Handshakes {
         let group = shared.sockets.get(route.0).and_then(|socket| socket.group);
         let task = Task::Initiate(form, self.side, group.map_or(Index::NONE, |it| it.tag));
         let lane = shared.lane(route.0, demand == Demand::Once);
-        self.worker.submit((index, route.1), task, lane);
+        self.worker.submit(index, route.1, task, lane);
     }
 
     /// Returns whether message 2 or 3 of a route's handshake may cause more curve arithmetic. Its
@@ -279,7 +279,8 @@ impl Handshakes {
         &mut self,
         shared: &Shared,
         net: &mut NetOut,
-        (route, source): (Route, SocketAddr),
+        route: Route,
+        source: SocketAddr,
         hello: &Hello<'_>,
     ) {
         let counters = &shared.reporter.counters;
@@ -332,7 +333,8 @@ impl Handshakes {
         self.responses.begin(index, greeting, claim, now_ns);
         let lane = shared.lane(socket, matches!(class, Class::Unknown | Class::Group));
         self.worker.submit(
-            (index, source),
+            index,
+            source,
             Task::Respond(hello.body.form, hello.body.bytes.to_vec()),
             lane,
         );
@@ -348,7 +350,8 @@ impl Handshakes {
             && let Some(noise) = self.initiations.take_noise(index, body.form)
         {
             self.worker.submit(
-                (index, from.1),
+                index,
+                from.1,
                 Task::Finish(noise, body.form, body.bytes.to_vec()),
                 shared.lane(from.0, false),
             );
@@ -359,7 +362,8 @@ impl Handshakes {
         &mut self,
         shared: &mut Shared,
         net: &mut NetOut,
-        (from, index): (Route, Index),
+        from: Route,
+        index: Index,
         body: Body<'_>,
     ) {
         if let Some(link) = shared.table.get(from.0, index) {
@@ -372,7 +376,8 @@ impl Handshakes {
             && let Some(noise) = self.responses.take_noise(index, body.form)
         {
             self.worker.submit(
-                (index, from.1),
+                index,
+                from.1,
                 Task::Accept(noise, body.bytes.to_vec()),
                 shared.lane(from.0, false),
             );
@@ -404,7 +409,7 @@ impl Handshakes {
             && let Some(answer) = self.worker.take_answer()
         {
             match answer {
-                Answer::Step(about, step) => self.on_step(shared, net, about, step),
+                Answer::Step(index, source, step) => self.on_step(shared, net, index, source, step),
                 Answer::NewTrust(trust) => self.on_new_trust(shared, trust),
                 Answer::Certified(key, identity) => self.trust.insert(key, identity),
                 Answer::NewKey => {
@@ -446,7 +451,8 @@ impl Handshakes {
         &mut self,
         shared: &mut Shared,
         net: &mut NetOut,
-        (index, source): (Index, SocketAddr),
+        index: Index,
+        source: SocketAddr,
         step: HandshakeStep,
     ) {
         let now_ns = shared.now_ns;
@@ -561,7 +567,7 @@ impl Handshakes {
         let renewal_ns = self.suite.renewal_ns;
         let renew_ns = now_ns + renewal_ns + third.as_ref().map_or(0, |_| renewal_ns / 10);
         Some(Established {
-            sealer: Sealer::new(&self.suite, (Kind::Data, remote), session.secrets.0),
+            sealer: Sealer::new(&self.suite, Kind::Data, remote, session.secrets.0),
             opener: Opener::new(&self.suite, session.secrets.1, 0),
             route,
             key: session.key,

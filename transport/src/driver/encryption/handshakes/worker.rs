@@ -66,7 +66,7 @@ pub(crate) enum HandshakeStep {
 /// A message from the worker to another agent.
 pub(crate) enum Answer {
     /// The result of a task, with the index and the source address that it was submitted with.
-    Step((Index, SocketAddr), HandshakeStep),
+    Step(Index, SocketAddr, HandshakeStep),
     NewTrust(Trust),
     /// A peer has shown a valid certificate. This precedes the result of its handshake.
     Certified([u8; KEY], Identity),
@@ -102,7 +102,7 @@ pub(crate) struct WorkerQueues {
 }
 
 impl WorkerQueues {
-    pub(super) fn submit(&mut self, (index, source): (Index, SocketAddr), task: Task, lane: Lane) {
+    pub(super) fn submit(&mut self, index: Index, source: SocketAddr, task: Task, lane: Lane) {
         let agent = self.agent;
         // The send fails only if the worker has stopped, because the driver is stopping.
         let _ = self.jobs.send(Job {
@@ -267,7 +267,7 @@ impl KeyWorker {
             .compute(job.index, job.task)
             .unwrap_or(HandshakeStep::Failed);
         // The send fails only if the other agent has stopped.
-        let _ = self.agents[job.agent].send(Answer::Step((job.index, job.source), step));
+        let _ = self.agents[job.agent].send(Answer::Step(job.index, job.source, step));
         true
     }
 

@@ -354,7 +354,7 @@ impl Stream {
                 break;
             }
             let window = endpoint.run_window(window, self.mtu);
-            let run = match run::cut(&self.scanner, self.next, window, (self.mtu, i32::MAX)) {
+            let run = match run::cut(&self.scanner, self.next, window, self.mtu, i32::MAX) {
                 RunScan::Run(run) => run,
                 RunScan::TooLong => {
                     self.note_limit(true, out.system);
@@ -372,7 +372,7 @@ impl Stream {
                 },
             };
             let sends = self.send_run(send, endpoint, out, now_ns)?;
-            let landed = self.flights.staged((self.next, end), sends);
+            let landed = self.flights.staged(self.next..end, sends);
             self.next = end;
             if let SendProgress::Upto(position) = landed {
                 self.move_to(position);

@@ -67,7 +67,7 @@ impl Stream {
             let Some(due) = self.retransmits.due(now_ns) else {
                 break;
             };
-            left -= self.send_again(&due, left, endpoint, (&mut *out, now_ns))?;
+            left -= self.send_again(&due, left, endpoint, out, now_ns)?;
         }
         Ok(())
     }
@@ -80,14 +80,15 @@ impl Stream {
         due: &DueRetransmit,
         left: i32,
         endpoint: &mut Endpoint,
-        (out, now_ns): (&mut StreamOutput<'_>, i64),
+        out: &mut StreamOutput<'_>,
+        now_ns: i64,
     ) -> Result<i32, Full> {
         let position = due.range.start;
         let cut = if position < self.oldest() {
             RunScan::Nothing
         } else {
             let window = endpoint.run_window(due.range.end - position, self.mtu);
-            run::cut(&self.scanner, position, window, (self.mtu, left))
+            run::cut(&self.scanner, position, window, self.mtu, left)
         };
         let RunScan::Run(run) = cut else {
             self.retransmits.sent(due.range.end, now_ns);
