@@ -329,7 +329,7 @@ impl<'c> Archive<'c> {
     ) -> Result<Vec<RecordingSubscription>, ArchiveError> {
         let correlation_id =
             self.session
-                .list_recording_subscriptions((0, i32::MAX), channel, stream_id)?;
+                .list_recording_subscriptions(0, i32::MAX, channel, stream_id)?;
         let end = self.response("list recording subscriptions", correlation_id)?;
         if end.code != ControlResponseCode::SubscriptionUnknown {
             end.into_result()?;

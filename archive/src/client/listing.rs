@@ -57,8 +57,8 @@ impl Listing {
         from: i64,
     ) -> Result<Option<Vec<Recording>>, ArchiveError> {
         if self.correlation_id.is_none() {
-            let (all, fragment) = ((from, i32::MAX), name.fragment());
-            let request = session.list_recordings_for_uri(all, &fragment, name.stream_id());
+            let (fragment, stream_id) = (name.fragment(), name.stream_id());
+            let request = session.list_recordings_for_uri(from, i32::MAX, &fragment, stream_id);
             self.correlation_id = unless_busy(request)?;
         }
         let Some(end) = self.end.take() else {

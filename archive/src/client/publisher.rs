@@ -78,8 +78,8 @@ impl Archive<'_> {
         let (channel, auto_stop, session) = (channel.to_string(), false, self.session());
         let request = match &former {
             Some(it) => {
-                let stream = (channel.as_str(), stream_id);
-                session.extend_recording(it.recording_id, stream, source_location, auto_stop)?
+                let id = it.recording_id;
+                session.extend_recording(id, &channel, stream_id, source_location, auto_stop)?
             }
             None => session.start_recording(&channel, stream_id, source_location, auto_stop)?,
         };
@@ -101,7 +101,7 @@ impl Archive<'_> {
     /// this after [`Self::add_recorded_publication`], and before its first offer.
     ///
     /// It replays the recording's last term on a channel and a stream of the caller's choice, such as
-    /// `("aeron:ipc", 1003)` if the archive has the same media driver.
+    /// `"aeron:ipc"` and 1003 if the archive has the same media driver.
     ///
     /// # Errors
     /// [`ArchiveError::InvalidName`], [`ArchiveError::ReplayLost`], and those of [`Self::replay`].
@@ -109,7 +109,8 @@ impl Archive<'_> {
         &mut self,
         name: &str,
         stream_id: i32,
-        (replay_channel, replay_stream_id): (&str, i32),
+        replay_channel: &str,
+        replay_stream_id: i32,
     ) -> Result<Option<Vec<u8>>, ArchiveError> {
         let Some(recording) = self
             .list_named(&RecordingName::new(name, stream_id)?)?

@@ -117,7 +117,8 @@ impl Session {
     pub fn extend_recording(
         &mut self,
         recording_id: i64,
-        (channel, stream_id): (&str, i32),
+        channel: &str,
+        stream_id: i32,
         source_location: SourceLocation,
         auto_stop: bool,
     ) -> Result<i64, ArchiveError> {
@@ -285,7 +286,8 @@ impl Session {
     /// Lists the recordings that have this stream id and whose channel contains `channel`.
     pub fn list_recordings_for_uri(
         &mut self,
-        (from_recording_id, record_count): (i64, i32),
+        from_recording_id: i64,
+        record_count: i32,
         channel: &str,
         stream_id: i32,
     ) -> Result<i64, ArchiveError> {
@@ -527,7 +529,8 @@ impl Session {
     /// Fails if the request is too long, or if the control stream does not accept it.
     pub fn list_recording_subscriptions(
         &mut self,
-        (pseudo_index, subscription_count): (i32, i32),
+        pseudo_index: i32,
+        subscription_count: i32,
         channel: &str,
         stream_id: Option<i32>,
     ) -> Result<i64, ArchiveError> {

@@ -29,7 +29,7 @@ fn append(node: &OurNode, stop: i64, numbers: std::ops::Range<usize>) -> i64 {
         archive.start_recording(&channel, STREAM, source)
     } else {
         let session = archive.session();
-        let correlation_id = session.extend_recording(0, (&channel, STREAM), source, false);
+        let correlation_id = session.extend_recording(0, &channel, STREAM, source, false);
         archive.wait("the extension", correlation_id.unwrap())
     };
     let publication = application.add_exclusive_publication(&channel, STREAM);

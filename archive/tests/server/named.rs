@@ -87,7 +87,7 @@ fn restart_twice(
         let mut publication = added.unwrap();
         assert_eq!(publication.position(), position, "{name} {run}");
         let last = archive
-            .last_message(name, STREAM, ("aeron:ipc", 1003))
+            .last_message(name, STREAM, "aeron:ipc", 1003)
             .unwrap();
         assert!(
             last == (run * 200_usize).checked_sub(1).map(message),

@@ -162,7 +162,7 @@ fn an_extension_counts_against_the_recording_limit() {
     let correlation_id =
         archive
             .session()
-            .extend_recording(recording_id, (CHANNEL, STREAM), source, false);
+            .extend_recording(recording_id, CHANNEL, STREAM, source, false);
     let refused = archive
         .wait("extending", correlation_id.unwrap())
         .unwrap_err();

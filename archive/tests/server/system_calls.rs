@@ -87,7 +87,7 @@ fn record(driver: &Path, from: Option<i64>) -> i64 {
     let session = archive.session();
     let correlation_id = match from {
         None => session.start_recording(&channel, STREAM, source, false),
-        Some(_) => session.extend_recording(0, (&channel, STREAM), source, false),
+        Some(_) => session.extend_recording(0, &channel, STREAM, source, false),
     };
     let subscription_id = archive.wait("recording", correlation_id.unwrap()).unwrap();
     let mut publication = application

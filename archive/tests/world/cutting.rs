@@ -138,7 +138,7 @@ fn requests_to_change_or_replay_a_recording_are_refused_during_its_truncation() 
         world.session.purge_recording(id),
         world
             .session
-            .extend_recording(id, (CHANNEL, STREAM), SourceLocation::Local, false),
+            .extend_recording(id, CHANNEL, STREAM, SourceLocation::Local, false),
         world.session.replay(&replay),
     ];
     let refused = refused.map(|correlation_id| {
@@ -259,7 +259,7 @@ fn two_streams_do_not_extend_one_recording() {
     let source = SourceLocation::Local;
     let correlation_id = world
         .session
-        .extend_recording(id, (&channel, STREAM), source, false)
+        .extend_recording(id, &channel, STREAM, source, false)
         .unwrap();
     world.answer(correlation_id).unwrap();
     let refused = world.answer(correlation_id).unwrap_err().to_string();

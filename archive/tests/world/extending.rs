@@ -108,10 +108,9 @@ impl World {
     /// message.
     fn mismatch_error(&mut self, recording_id: i64, channel: &ChannelUri) -> String {
         let channel = channel.to_string();
-        let stream = (channel.as_str(), STREAMS[0]);
-        let correlation_id = self
-            .session
-            .extend_recording(recording_id, stream, SOURCE, true);
+        let correlation_id =
+            self.session
+                .extend_recording(recording_id, &channel, STREAMS[0], SOURCE, true);
         let correlation_id = correlation_id.unwrap();
         self.answer(correlation_id).unwrap();
         let pending = self
@@ -145,7 +144,7 @@ fn two_streams_of_one_channel_are_extended_side_by_side() {
         let stream = streams.next().unwrap();
         let correlation_id = world
             .session
-            .extend_recording(id, (ENDPOINT, stream), SOURCE, false);
+            .extend_recording(id, ENDPOINT, stream, SOURCE, false);
         let live = world.begin(correlation_id.unwrap(), stream, end);
         assert_eq!(live.recording_id, id);
         assert_eq!(world.signal(RecordingSignal::Extend), end);

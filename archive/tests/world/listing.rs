@@ -84,7 +84,7 @@ fn a_search_for_an_alias_follows_new_channels_purges_and_restarts() {
     });
     let counts = |world: &mut World| {
         ["alias=eur", "alias=euro", "alias=gbp"].map(|part| {
-            let end = world.refusal(|it| it.list_recordings_for_uri((0, 9), part, STREAM));
+            let end = world.refusal(|it| it.list_recordings_for_uri(0, 9, part, STREAM));
             assert_eq!(end, format!("unknown recording id: {}", last + 1));
             std::mem::take(&mut world.descriptors)
         })

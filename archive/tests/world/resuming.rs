@@ -56,7 +56,7 @@ pub(crate) fn extend(world: &mut World, session_id: Option<i32>) -> ExclusivePub
         channel.set_session_id(id).unwrap();
     }
     let (channel, source) = (channel.to_string(), SourceLocation::Local);
-    let extended = world.ask(|it| it.extend_recording(0, (&channel, STREAM), source, true));
+    let extended = world.ask(|it| it.extend_recording(0, &channel, STREAM, source, true));
     extended.unwrap();
     let pending = world
         .aeron

@@ -46,7 +46,7 @@ fn stopping_a_recording_cancels_an_extension_that_waits_for_its_stream() {
     let (id, _) = world.record_all([100; 10]);
     let source = SourceLocation::Local;
     let subscription_id = world
-        .ask(|session| session.extend_recording(id, (CHANNEL, STREAM), source, true))
+        .ask(|session| session.extend_recording(id, CHANNEL, STREAM, source, true))
         .unwrap();
     let stopped = world.ask(|session| session.stop_recording_by_identity(id));
     assert_eq!(stopped.unwrap(), 1);

@@ -34,7 +34,7 @@ fn subscriptions_are_listed_by_index_stream_and_channel_until_they_are_stopped()
             .unwrap()
     });
     world.ask(|session| session.stop_recording(ids[3])).unwrap();
-    for (range, channel, stream_id, expected) in [
+    for ((first, count), channel, stream_id, expected) in [
         ((0, 9), "", None, &ids[..3]),
         ((1, 1), "", None, &ids[1..2]),
         ((0, 9), "", Some(2), &ids[1..3]),
@@ -44,13 +44,13 @@ fn subscriptions_are_listed_by_index_stream_and_channel_until_they_are_stopped()
     ] {
         world
             .session
-            .list_recording_subscriptions(range, channel, stream_id)
+            .list_recording_subscriptions(first, count, channel, stream_id)
             .unwrap();
         // Responses arrive in order, so the listing is complete once this request is answered.
         world.ask(|session| session.stop_all_replays(-1)).unwrap();
         let listed = world.session.take_recording_subscriptions();
         let listed: Vec<i64> = listed.iter().map(|one| one.subscription_id).collect();
-        assert_eq!(listed, expected, "{range:?} {channel} {stream_id:?}");
+        assert_eq!(listed, expected, "{first} {count} {channel} {stream_id:?}");
     }
 }
 

@@ -416,9 +416,8 @@ impl World {
         let mut channel = ChannelUri::parse(CHANNEL).unwrap();
         channel.set_initial_position(stop, 7, TERM as i32).unwrap();
         let (channel, source) = (channel.to_string(), SourceLocation::Local);
-        let extended = self.ask(|session| {
-            session.extend_recording(recording_id, (&channel, STREAM), source, false)
-        });
+        let extended = self
+            .ask(|session| session.extend_recording(recording_id, &channel, STREAM, source, false));
         let pending = self.aeron.async_add_exclusive_publication(&channel, STREAM);
         (self.wait(pending.unwrap()), extended.unwrap())
     }

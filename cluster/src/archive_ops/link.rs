@@ -268,7 +268,7 @@ impl ArchiveLink {
         (fragment, stream_id): (&str, i32),
     ) -> Result<Poll<Option<RecordingInfo>>, ArchiveOpError> {
         self.list(request, |session| {
-            session.list_recordings_for_uri((recording_id, 1), fragment, stream_id)
+            session.list_recordings_for_uri(recording_id, 1, fragment, stream_id)
         })
     }
 

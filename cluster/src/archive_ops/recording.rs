@@ -50,7 +50,7 @@ impl LogRecording {
         let recording_id = self.id;
         self.order.creates = recording_id.is_none();
         let granted = archive.start(&mut self.order, |session| match recording_id {
-            Some(id) => session.extend_recording(id, (channel, stream_id), source, true),
+            Some(id) => session.extend_recording(id, channel, stream_id, source, true),
             None => session.start_recording(channel, stream_id, source, true),
         })?;
         Ok(granted.is_some())

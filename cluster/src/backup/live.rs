@@ -512,7 +512,7 @@ impl Live {
         let (channel, remote) = (channel.to_string(), SourceLocation::Remote);
         let granted = ctx.archive.start(&mut stream.recorded, |session| {
             match stream.begin.recording_id {
-                Some(id) => session.extend_recording(id, (&channel, stream_id), remote, true),
+                Some(id) => session.extend_recording(id, &channel, stream_id, remote, true),
                 None => session.start_recording(&channel, stream_id, remote, true),
             }
         })?;

@@ -47,7 +47,7 @@ fn publish(control: &str) -> Outcome {
     let channel = format!("aeron:udp?control={control}|control-mode=dynamic|term-length=1m");
     let mut ticks =
         archive.add_recorded_publication("ticks", &channel, STREAM_ID, SourceLocation::Local)?;
-    let last = archive.last_message("ticks", STREAM_ID, ("aeron:ipc", 1003))?;
+    let last = archive.last_message("ticks", STREAM_ID, "aeron:ipc", 1003)?;
     let first = last.map_or(0, |message| tick_of(&message) + 1);
     archive.close();
 

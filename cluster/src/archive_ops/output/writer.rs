@@ -100,11 +100,11 @@ impl Opening {
 
     fn start(&mut self, session_id: i32, local: &mut Local<'_>) -> Result<Option<Writer>, Failure> {
         let channel = &format!("aeron:ipc?{}|session-id={session_id}", local.alias);
-        let (stream, source) = ((&**channel, STREAM_ID), SourceLocation::Local);
+        let source = SourceLocation::Local;
         let granted = local
             .link
             .start(&mut self.order, |it| match self.extended {
-                Some(id) => it.extend_recording(id, stream, source, true),
+                Some(id) => it.extend_recording(id, channel, STREAM_ID, source, true),
                 None => it.start_recording(channel, STREAM_ID, source, true),
             })?;
         let (counters, archive_id) = (local.aeron.counters(), local.link.archive_id());
