@@ -20,7 +20,6 @@ use super::{
     counters::session_counter,
     owner::{OwnerName, refusal_reason},
     remote_channels::{allowed_response, pinned},
-    setup::ArchiveSettings,
     store::CatalogStore,
 };
 use crate::{
@@ -33,6 +32,7 @@ use crate::{
     control::{ClientRequest, Connecting, ControlSession, channel},
     error::Refusal,
     publication::PendingPublication,
+    settings::ArchiveSettings,
 };
 
 /// The due time of a session that must run in every duty cycle.
@@ -106,7 +106,8 @@ impl Sessions {
         &mut self,
         NewSession { id, request, image }: NewSession<'_>,
         settings: &ArchiveSettings,
-        (aeron, archive_id): (&Aeron, i64),
+        aeron: &Aeron,
+        archive_id: i64,
         now: Now,
     ) -> Result<(), String> {
         refusal_reason((self.owner)().as_deref(), request.response_channel).map_or(Ok(()), Err)?;

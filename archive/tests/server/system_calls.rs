@@ -54,8 +54,8 @@ fn child_that_records() {
     let shm = FreshDir::in_shm("traced");
     let _driver = run_driver(shm.path(), DriverSettings::default());
     let start = || {
-        let settings = (storage.clone(), ArchiveSettings::default());
-        run_archive(shm.path(), settings, backend())
+        let settings = ArchiveSettings::default();
+        run_archive(shm.path(), storage.clone(), settings, backend())
     };
     let first = start();
     let stop = record(shm.path(), None);
@@ -87,7 +87,7 @@ fn record(driver: &Path, from: Option<i64>) -> i64 {
     let session = archive.session();
     let correlation_id = match from {
         None => session.start_recording(&channel, STREAM, source, false),
-        Some(_) => session.extend_recording(0, (&channel, STREAM), source, false),
+        Some(_) => session.extend_recording(0, &channel, STREAM, source, false),
     };
     let subscription_id = archive.wait("recording", correlation_id.unwrap()).unwrap();
     let mut publication = application

@@ -8,10 +8,13 @@ use crate::{
         damage::{Damage, describe_range, format_of},
         recover::run_tag,
     },
-    conductor::{recordings::recorders::Recorders, segments::Segments},
+    conductor::{recorders::Recorders, segments::Segments},
     context::{Context, output_alias},
     sums::{CHUNK, PAGE, SECTOR, SumAtomics},
 };
+
+/// The interval at which a job that cannot start yet is tried again.
+pub(super) const RETRY_NS: i64 = 1_000_000;
 
 /// A view of the components that own the segment files.
 pub(crate) struct Files<'a> {
