@@ -42,7 +42,7 @@ settings! {
         pub catalog_capacity: Bytes = "1m", env "AERON_ARCHIVE_CATALOG_CAPACITY",
             allowed "32 to 2147483647" if |v: &Bytes| (CAPACITY_MIN..=CAPACITY_MAX).contains(&v.0);
         /// The checksum for catalog entries and recorded frames. In a frame it replaces the session
-        /// id.
+        /// id. `none` needs sync level 0.
         pub record_checksum: Option<Checksum> = "CRC-32C" via none_as_empty, env "AERON_ARCHIVE_RECORD_CHECKSUM",
             allowed "CRC-32, CRC-32C or none";
         /// The checksum with which every replayed frame is verified. A recording made without it

@@ -22,7 +22,7 @@ pub(crate) enum Guarantees {
     Unsynced,
     /// Sync level 1 with CRC-32C. These are the defaults of Taranis.
     Synced,
-    /// Sync level 2 without frame checksums.
+    /// Sync level 2 with CRC-32C.
     Level2,
 }
 
@@ -58,7 +58,7 @@ impl Guarantees {
             Self::Level2 => &[
                 "archive.file_sync_level=2",
                 "archive.catalog_file_sync_level=2",
-                "archive.record_checksum=",
+                "archive.record_checksum=CRC-32C",
                 "integrity.checksums=true",
             ],
         }

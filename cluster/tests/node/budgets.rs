@@ -142,12 +142,10 @@ fn a_bid_costs_three_members_five_datagrams() {
     }
 }
 
-/// The log goes through the page cache unless nothing is chosen and recovery can tell a torn frame.
 #[test]
 fn a_synced_bid_is_one_direct_write_on_the_ring_unless_a_setting_forbids_that() {
-    let unchecked = ("archive", "record_checksum = \"none\"");
     let buffered = ("archive", "write_mode = \"buffered\"");
-    for more in [&[][..], &[buffered], &[unchecked]] {
+    for more in [&[][..], &[buffered]] {
         let settings = [&LONG_TIMEOUTS[..], more].concat();
         let nodes = Nodes::configure("node-synced-bids", None, 1, &settings);
         let dir = FreshDir::in_shm("node-synced-bids-client");

@@ -219,16 +219,11 @@ fn a_scrub_finds_damage_and_the_tools_report_it() {
 }
 
 #[test]
-fn a_member_without_checksums_cannot_scrub() {
+fn a_member_does_not_start_without_checksums() {
     let mut nodes = Nodes::configure("damage-unchecked", None, 1, SETTINGS);
     start_with(&mut nodes, 0, "[integrity]\nchecksums = false");
-    nodes.await_first_leader();
-    has(&local(&nodes, 0, "cluster scrub", 1), "integrity.checksums");
     has(
-        &run(&nodes, tool(&nodes, 0, "", "scrub"), 1).0,
-        "integrity.checksums",
+        &nodes.await_end(0),
+        "integrity.checksums=`false` is invalid",
     );
-    let metrics = local(&nodes, 0, "stat --prometheus", 0);
-    let metrics = metrics.replace("taranis_archive_recordings", "");
-    assert!(!metrics.contains("taranis_archive_"), "{metrics}");
 }

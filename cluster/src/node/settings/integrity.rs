@@ -10,7 +10,7 @@ settings! {
     /// How an archive detects damage in its recordings.
     pub struct IntegritySettings {
         /// Whether the archive keeps a checksum for each sector that it records, and verifies it
-        /// before use.
+        /// before use. A member always does.
         pub checksums: bool = "true" via empty_as_true, env "TARANIS_INTEGRITY_CHECKSUMS",
             allowed "true or false";
         /// The time between the starts of two scrubs, which reread all recordings. With 0, only

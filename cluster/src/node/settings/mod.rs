@@ -193,6 +193,10 @@ impl NodeSettings {
         if purpose != ProcessRole::Driver {
             let storage = self.archive.storage.check().into_iter();
             faults.extend(storage.map(|fault| of("archive", fault)));
+            faults.extend(
+                self.missing_checksums(purpose)
+                    .map(ConfigError::Contradiction),
+            );
             if self.tuning.mapped_recording == Some(true) {
                 let conflict = self.archive.storage.check_mapped_recording().err();
                 faults.extend(conflict.map(|fault| of("archive", fault)));
@@ -244,6 +248,23 @@ impl NodeSettings {
         }
         let placed = faults.iter().map(|fault| self.origins.place(fault));
         Err(NodeError::Settings(placed.collect()))
+    }
+
+    /// Describes each kind of checksum that is off although the archive's guarantees depend on it.
+    fn missing_checksums(&self, purpose: ProcessRole) -> impl Iterator<Item = String> {
+        let level = self.archive.storage.file_sync_level;
+        let of_frames = (level > 0 && self.archive.storage.record_checksum.is_none()).then(|| {
+            format!(
+                "archive.record_checksum=`none` is invalid with archive.file_sync_level=`{level}`, because a \
+                 power failure can tear a frame; expected CRC-32C, CRC-32, or the sync level 0"
+            )
+        });
+        let of_sectors = (purpose == ProcessRole::Node && !self.integrity.checksums).then(|| {
+            "integrity.checksums=`false` is invalid on a member, which would pass damage on to the \
+             others; expected true"
+                .to_owned()
+        });
+        of_frames.into_iter().chain(of_sectors)
     }
 
     /// Derives unset channels from this member's entry in `cluster.members`: the archive's control

@@ -85,6 +85,38 @@ fn required_settings_depend_on_the_process_role_and_a_missing_one_names_the_file
     }
 }
 
+#[test]
+fn syncing_needs_frame_checksums_and_a_member_needs_sector_checksums() {
+    let with = |values: &[(&str, &str)]| {
+        let mut settings = NodeSettings::default();
+        let members = ("cluster.members", "0,a:1,a:2,a:3,a:0,a:5");
+        for (key, value) in [members].iter().chain(values) {
+            settings.set(key, value).unwrap();
+        }
+        settings.filled()
+    };
+    let bare = ("archive.record_checksum", "none");
+    for purpose in [ProcessRole::Archive, ProcessRole::Node] {
+        for level in ["1", "2"] {
+            let faults = complaints(&with(&[bare, ("archive.file_sync_level", level)]), purpose);
+            assert!(
+                faults[0].contains("archive.record_checksum=`none`"),
+                "{faults:?}"
+            );
+        }
+        with(&[bare, ("archive.file_sync_level", "0")])
+            .check(purpose)
+            .unwrap();
+    }
+    let unchecked = with(&[("integrity.checksums", "false")]);
+    unchecked.check(ProcessRole::Archive).unwrap();
+    let faults = complaints(&unchecked, ProcessRole::Node);
+    assert!(
+        faults[0].contains("integrity.checksums=`false`"),
+        "{faults:?}"
+    );
+}
+
 /// The archive's channels must use the member's own address from `cluster.members`. With the
 /// `localhost` default, other members would send to themselves.
 #[test]
