@@ -186,7 +186,7 @@ def install(release):
     first, before = template(release), uids(release)
     first_keys = keys(release)
     expect(variables(release)["TARANIS_ENCRYPTION"] == "require", "a new release encrypts")
-    expect(first["initContainers"][-1]["name"] == "init", "a new release founds a cluster")
+    expect(variables(release)["TARANIS_MEMBERSHIP_FOUNDER"] == "0", "a new release founds a cluster")
     expect("TARANIS_CLUSTER_SNAPSHOTS_KEPT" in variables(release), "a new release purges")
     expect("AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT" in variables(release), "it fails over in a second")
     expect("AERON_CLUSTER_EGRESS_CHANNEL" in variables(release), "it bounds a session's memory")

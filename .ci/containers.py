@@ -52,8 +52,6 @@ class Spec:
     shared: dict[str, str] = field(default_factory=dict)
     # The containers that must complete first.
     helpers: list["Spec"] = field(default_factory=list)
-    # The commands of the init containers that have the same variables and volumes as this one.
-    before: list = field(default_factory=list)
     # A container from which a client can use this member.
     client: "Spec | None" = None
 
@@ -199,11 +197,8 @@ def chart_specs(file):
     expect(shm["emptyDir"]["medium"] == "Memory", "/dev/shm is in memory")
     ports = {it["name"]: it["containerPort"] for it in container["ports"]}
     gets = {it: container[f"{it}Probe"]["httpGet"] for it in ("startup", "liveness", "readiness")}
-    inits = [it for it in pod["initContainers"] if "env" in it]
-    helpers = [it for it in pod["initContainers"] if "env" not in it]
-    expect(pod["initContainers"] == helpers + inits, "the helpers come first")
-    for key in "env", "volumeMounts":
-        expect(all(it[key] == container[key] for it in inits), f"all containers have one {key}")
+    # The released chart founds its cluster in an init container with variables, which this binary cannot run.
+    helpers = [it for it in pod.get("initContainers", []) if "env" not in it]
     expect(pod["securityContext"]["fsGroup"] == IMAGE["USER"], "volumes have the user's group")
     for ordinal in range(members["replicas"]):
         fields = {"metadata.labels['apps.kubernetes.io/pod-index']": str(ordinal)}
@@ -224,7 +219,6 @@ def chart_specs(file):
             probes={probe: (ports[get["port"]], get["path"]) for probe, get in gets.items()},
             secrets=dict(secret_files(container, keys, env)),
             shared=empty_dirs(container, keys, f"{name}-{ordinal}"),
-            before=[it["command"] + it["args"] for it in inits],
         )
         for it in helpers:
             helper = Spec(it["name"], "", it["command"] + it["args"], {}, spec.user, "", spec.volume, 0)
@@ -307,8 +301,6 @@ class Container:
                 helper.mount_volumes()
                 helper.network = self.network
                 subprocess.run(**helper.inside(helper.spec.command), stdout=log, stderr=log, check=True)
-            for command in self.spec.before:
-                subprocess.run(**self.inside(command), stdout=log, stderr=log, check=True)
             command = self.inside(self.spec.command)
             self.process = subprocess.Popen(**command, stdout=log, stderr=log)
 
@@ -447,8 +439,8 @@ def exercise_production(nodes):
 
     differing = settings([], nodes[0].spec.env) ^ settings(["--config", WORK / "profile/node-0"], {})
     keys = {line.split(" = ")[0] for line in differing}
-    # Pods have other paths and addresses, a smaller volume and an init container.
-    expected = set("dir key trusted users members metrics_endpoint snapshot_log_length founder".split())
+    # Pods have other paths and addresses and a smaller volume.
+    expected = set("dir key trusted users members metrics_endpoint snapshot_log_length".split())
     expect(keys == expected, f"the two profiles agree, but {keys ^ expected} do not")
     return exercise(nodes)
 
@@ -457,8 +449,8 @@ def upgrade_and_scale(nodes):
     """Takes the released chart's pods to this chart and to encryption, then to five members, and back to three."""
     client = client_of(nodes)
     for node in nodes:
-        # This binary stands for the released one, which runs the example unasked.
-        node.spec.env["TARANIS_CLUSTER_SERVICE"] = "auction"
+        # This binary stands for the released one, which runs the example unasked, and for its init container.
+        node.spec.env |= {"TARANIS_CLUSTER_SERVICE": "auction", "TARANIS_MEMBERSHIP_FOUNDER": "0"}
         node.start()
     publish(nodes, client)
     await_ready(nodes)

@@ -11,7 +11,7 @@ use std::{
 use taranis_cluster::{
     admin::local::{self, Control, MemberChanges, OperatorError},
     cli::remote::{Remote, RemoteContext},
-    node::{Member, Members, StoppedMember},
+    node::{Member, Members},
 };
 use taranis_runtime::{
     runner::end_waits_on_time,
@@ -28,7 +28,7 @@ use super::{
     long_link::{self, LongLink},
     ports::ClusterEndpoints,
     serve,
-    site::{self, Membership, Site},
+    site::Site,
     timed::with_third_thread,
 };
 use crate::{
@@ -123,10 +123,12 @@ impl<'a> Cluster<'a> {
         await_health(&self.members[0].ingress)
     }
 
-    /// Starts the node with the next id. Node 0 first founds the cluster.
+    /// Starts the node with the next id. Node 0 is the founder.
     fn start(&mut self, id: usize) -> Result<(), BenchError> {
         let mut site = self.site.named(&id.to_string());
-        let mut more = vec!["membership.mode=roster".to_owned()];
+        let mut more = ["membership.mode=roster", "membership.founder=0"]
+            .map(str::to_owned)
+            .to_vec();
         if self.has_link {
             let (own, other) = if id < VOTERS {
                 (NEAR, FAR)
@@ -138,15 +140,6 @@ impl<'a> Cluster<'a> {
         site.overrides.splice(..0, more);
         let listed = Members::new(self.members[..VOTERS.max(id + 1)].to_vec());
         let members = &listed.map(|it| it.to_string()).unwrap_or_default();
-        if id == 0 {
-            let membership = Membership {
-                member: id,
-                members,
-                guarantees: Unsynced,
-            };
-            let settings = site.settings(&site::node(&site.aeron_dir, &site.disk, membership))?;
-            StoppedMember::init(&settings).map_err(failed)?;
-        }
         let mut node =
             Process::new(env::current_exe().map_err(BenchError::system("this program"))?);
         node.args(["part", "node"])

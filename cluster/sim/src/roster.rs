@@ -28,7 +28,7 @@ const REPEAT_NS: u64 = 15_000_000;
 /// The correlation id, the verdict and the text of an answer.
 type Answered = (i64, ChangeVerdict, String);
 
-/// Makes the first of `members` the founder of a cluster, as `taranis cluster init` does.
+/// Stores the proposal of a cluster on the first of `members`, as a founder's first start does.
 pub(super) fn found(simulation: &mut Simulation, host: HostId, members: &Members, random: u64) {
     let (mut members, incarnation) = (members.iter(), Incarnation::drawn(random));
     let founder = members.next().expect("a list of members is never empty");

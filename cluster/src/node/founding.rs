@@ -1,35 +1,18 @@
-//! Decides whether a node proposes a new cluster (09 §19.4 K 12).
+//! The files outside a member's directories that keep it from founding a second cluster (09 §19.4 K 12).
 //!
-//! | Who asks | The node proposes one if |
-//! |---|---|
-//! | The start of the member that `membership.founder` names | Its directories have no trace of a cluster. |
-//! | `taranis cluster init --if-needed` | The same holds, it has the lowest id, and it has no identity record. |
-//! | `taranis cluster init` | Always, in empty directories. That may override a record (`allow_successor`). |
-//!
-//! A proposal is a roster on disk. The running node puts it into force only if neither its record nor another
-//! node shows a cluster, which `consensus::roster::founding` waits for.
+//! The member that `membership.founder` names proposes a cluster if its directories have no trace of one. It puts
+//! that proposal into force only if neither these files nor another node show a cluster, which
+//! `consensus::roster::founding` waits for.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use taranis_archive::catalog;
 use taranis_runtime::{
     config::system_environment,
-    io::{Disk, OsDisk, permissions::write_file},
+    io::{Disk as _, OsDisk},
 };
 
 use super::{checks::listeners::own_member, settings::NodeSettings};
-use crate::{
-    consensus::{
-        identity::{Claim, Identity},
-        members::Members,
-    },
-    storage::{
-        evidence::{DataPointer, Evidence, RecordPlace},
-        node_state,
-        record::{Directories, Found},
-        recording_log,
-    },
-};
+use crate::storage::evidence::{DataPointer, Evidence, RecordPlace};
 
 /// Returns where a member records its cluster's identity, if the settings give it a place.
 pub fn record_place(settings: &NodeSettings) -> Option<RecordPlace> {
@@ -86,7 +69,8 @@ pub(super) fn evidence(
 }
 
 /// Returns the record which shows that a member has had a cluster.
-fn find_record(settings: &NodeSettings, disk: &dyn Disk) -> Option<PathBuf> {
+#[cfg(any(test, feature = "cli"))]
+fn find_record(settings: &NodeSettings, disk: &dyn taranis_runtime::io::Disk) -> Option<PathBuf> {
     Some(record_place(settings)?.find(disk)?.0)
 }
 
@@ -100,77 +84,14 @@ pub(crate) fn evidence_files(settings: &NodeSettings) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Returns why a member must found no cluster, if its data may be in another directory.
-pub(crate) fn hidden_data(settings: &NodeSettings) -> Option<String> {
-    Some(format!(
-        "its data is in another directory, or on a volume that is not mounted. Check cluster.dir against \
-         {}. To found a new, empty cluster, run `taranis cluster set-aside --forget-cluster`",
-        data_pointer(settings)?.find()?.display()
-    ))
-}
-
-/// Returns whether a node's directories have a file of any cluster.
-fn has_traces(cluster_dir: &Path, archive_dir: &Path) -> bool {
-    let names = [recording_log::layout::FILE_NAME, node_state::FILE_NAME];
-    let found = Found::read(&OsDisk, Directories::both(cluster_dir, archive_dir));
-    found.map_or(true, |it| it.exists())
-        || archive_dir.join(catalog::layout::FILE_NAME).exists()
-        || names.iter().any(|it| cluster_dir.join(it).exists())
-}
-
-/// Returns why `taranis cluster init --if-needed` does nothing on this node.
-pub fn why_init_is_not_needed(settings: &NodeSettings) -> Option<String> {
-    let (context, archive_dir) = (&settings.cluster.context, &settings.archive.storage.dir);
-    let first = context.members.as_ref()?.ids().into_iter().min()?;
-    if context.member_id != first {
-        return Some("it is not the first in cluster.members".to_owned());
-    }
-    if has_traces(&context.dir, archive_dir) {
-        return Some("its directories are in use already".to_owned());
-    }
-    if let Some(cause) = hidden_data(settings) {
-        return Some(cause);
-    }
-    Some(format!(
-        "it has been a member of one, as {} shows. To found a new, empty cluster, run `taranis cluster \
-         set-aside --forget-cluster`, and repeat this command",
-        find_record(settings, &OsDisk)?.display()
-    ))
-}
-
-/// Lets a node found the cluster that `taranis cluster init` has proposed despite its record, where that
-/// is safe. Returns what the node will do.
-pub(crate) fn allow_successor(
-    settings: &NodeSettings,
-    members: &Members,
-    identity: Identity,
-) -> String {
-    let id = settings.cluster.context.member_id;
-    let Some((place, record)) = record_place(settings).zip(find_record(settings, &OsDisk)) else {
-        return format!("member {id} founds cluster {identity}");
-    };
-    // The other members show whether the former cluster is gone. A lone node cannot tell, and a file with
-    // another name may be another cluster's. The file is written in place, because it must keep its owner,
-    // and a torn one still prevents a founding.
-    let proposal = place.content(Claim::Proposed(identity));
-    if members.len() == 1 || record != place.path || write_file(&record, proposal).is_err() {
-        return format!(
-            "member {id} has been a member of a cluster, as {} shows, and waits for that one. To found a \
-             new, empty cluster instead, run `taranis cluster set-aside --forget-cluster` before you start it",
-            record.display()
-        );
-    }
-    format!(
-        "member {id} founds cluster {identity} in place of its former one, but only if all \
-         other members have lost that too"
-    )
-}
-
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use taranis_runtime::io::MemoryDisk;
 
     use super::*;
+    use crate::consensus::identity::{Claim, Identity};
 
     #[test]
     fn members_and_clusters_that_share_a_directory_have_a_record_each() {

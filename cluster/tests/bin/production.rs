@@ -190,10 +190,6 @@ fn a_refused_or_repeated_command_changes_nothing() {
     let before = site.files("again");
     for (line, complaint) in [
         (&*line, "exists"),
-        (
-            "taranis cluster init --config again/node-1",
-            "membership.founder=`0`",
-        ),
         ("taranis node --config again/backup", "cluster.members"),
         ("taranis node --config again", "again/node.toml"),
         ("taranis backup --config again/node-0", "node-0/backup.toml"),
@@ -425,42 +421,13 @@ fn a_member_that_has_lost_its_disk_founds_no_second_cluster_until_it_forgets_the
     drop(first);
     let record = site.run("ls \"$PWD\"/node-0/*.identity");
     let advice = format!("as {} shows", record.trim());
-    for command in ["init --if-needed", "init"] {
-        let output = site.run(&format!(
-            "rm -rf data; taranis cluster {command} --config node-0"
-        ));
-        assert!(output.contains(&advice), "{output}");
-    }
+    site.run("rm -r data");
     let second = start("second");
     site.await_output("cat second.log", &advice);
     drop(second);
     site.run("taranis cluster set-aside --forget-cluster --config node-0");
     let _third = start("third");
     site.await_output("client/run taranis auction bid", "bid 1: ");
-}
-
-#[test]
-fn an_init_keeps_the_record_of_a_former_member_and_names_the_new_cluster_in_it() {
-    let site = Site::new("production-init");
-    site.run(&format!(
-        "{INIT} --example --hosts {} --data-dir \"$PWD/data\"",
-        hosts(5).join(",")
-    ));
-    let start =
-        |id: usize| site.start(&id.to_string(), &format!("taranis node --config node-{id}"));
-    let all = [0, 1, 2].map(start);
-    site.await_output("cat node-0/*.identity", "state=confirmed");
-    drop(all);
-    let output = site.run("rm -r data; taranis cluster init --config node-0");
-    let record = site.run("cat node-0/*.identity");
-    let identity = record.lines().next().unwrap().replace("identity=", "");
-    let expected = format!("founds cluster {identity} in place of its former one");
-    assert!(output.contains(&expected), "{output}\n{record}");
-    let _all = [0, 1, 2].map(start);
-    site.await_output(
-        "cat node-0/*.identity",
-        &format!("{identity}\nstate=confirmed"),
-    );
 }
 
 #[test]

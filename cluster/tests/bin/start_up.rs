@@ -260,33 +260,6 @@ fn nodes_come_and_go_on(dir: &str) {
 }
 
 #[test]
-fn init_if_needed_founds_a_cluster_only_on_the_first_member_and_only_once() {
-    let disk = FreshDir::on_disk("bin-init-if-needed");
-    let config = config(&disk);
-    let init = |id: i32| {
-        let done = output(&[
-            "cluster",
-            "init",
-            "--if-needed",
-            &format!("--config={config}"),
-            "--set=membership.mode=roster",
-            "--set=cluster.members=0,a:1,a:2,a:3,a:0,a:5|1,b:1,b:2,b:3,b:0,b:5",
-            &format!("--set=cluster.member_id={id}"),
-        ]);
-        assert!(done.status.success(), "{done:?}");
-        fs::read(disk.join("cluster/member-record.dat")).ok()
-    };
-    assert_eq!(init(1), None);
-    let roster = init(0);
-    assert!(roster.is_some());
-    assert_eq!(init(0), roster);
-    // A node that has lost only its cluster directory belongs to an existing cluster.
-    fs::remove_dir_all(disk.join("cluster")).unwrap();
-    fs::write(disk.join("archive/archive.catalog"), "").unwrap();
-    assert_eq!(init(0), None);
-}
-
-#[test]
 fn a_node_uses_a_running_driver_and_leaves_it_running() {
     let driver = DriverProcess::start("bin-no-driver", &[]);
     nodes_come_and_go_on(driver.dir());

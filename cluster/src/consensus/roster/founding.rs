@@ -1,7 +1,7 @@
 //! A node's wait for its first roster (09 §19.4 K 12).
 //!
-//! `taranis cluster init` sees only its own directories, which are also empty after the loss of a
-//! disk. So a founder starts as a blank node, and puts its roster into force only once all other
+//! A founder's directories are also empty after the loss of a
+//! disk. So it starts as a blank node, and puts its roster into force only once all other
 //! members of that roster have shown that they are blank too. A founder that lists no other member
 //! listens for a while instead. If a cluster exists already, the founder joins it like any node that
 //! has lost its files.
@@ -30,7 +30,7 @@ pub(crate) enum Past {
     /// Only a file outside the data directories names a cluster.
     Lost {
         record: PathBuf,
-        /// The cluster that `taranis cluster init` has allowed this node to found in its place.
+        /// The cluster that this node may found in its place. Only earlier releases have written one.
         successor: Option<Identity>,
     },
 }
@@ -38,7 +38,7 @@ pub(crate) enum Past {
 /// What a blank node knows about whether its cluster exists.
 #[derive(Debug)]
 pub(crate) struct Founding {
-    /// The roster from `taranis cluster init`, if this node is a founder.
+    /// The roster that this node proposes, if it is a founder.
     proposal: Option<Roster>,
     /// The other members of the proposal that are blank, with the time of their last `Hello`.
     blank: Vec<(i32, i64)>,
@@ -210,7 +210,7 @@ impl Founding {
                         "member {id} founds it, which membership.founder names but cluster.members lacks"
                     ),
                     Some(id) => format!("member {id} founds it as soon as all members run"),
-                    None => "run `taranis cluster init` with the settings of one of its nodes, while that node is stopped".to_owned(),
+                    None => "set membership.founder to the id of one member, and start that one on empty directories, as `taranis cluster set-aside` leaves them".to_owned(),
                 };
                 format!(
                     "no member of a cluster has answered. Check that the members run and can be reached, \

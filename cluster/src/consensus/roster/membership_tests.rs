@@ -159,11 +159,11 @@ fn the_wait_for_a_founder_is_a_notice_at_first_and_then_a_warning() {
 }
 
 #[test]
-fn a_blank_node_asks_for_an_init_only_if_no_other_member_is_the_founder() {
-    let init = "run `taranis cluster init`";
+fn a_blank_node_asks_for_a_founder_only_if_no_other_member_is_one() {
+    let advice = "set membership.founder";
     for (founder, expected) in [
-        (None, init),
-        (Some(1), init),
+        (None, advice),
+        (Some(1), advice),
         (Some(0), "member 0 founds it"),
         (
             Some(7),
@@ -175,6 +175,6 @@ fn a_blank_node_asks_for_an_init_only_if_no_other_member_is_the_founder() {
         membership.poll(&view_at(membership.options.timeout_ns));
         let notices = format!("{:?}", actions(&mut membership));
         assert!(notices.contains(expected), "{notices}");
-        assert_eq!(notices.contains(init), expected == init, "{notices}");
+        assert_eq!(notices.contains(advice), expected == advice, "{notices}");
     }
 }

@@ -19,7 +19,7 @@
 //! | File | Contents |
 //! |---|---|
 //! | `membership` | The state machine of one node: what it accepts, adopts and stores |
-//! | `founding` | When the roster from `taranis cluster init` comes into force |
+//! | `founding` | When a founder's roster comes into force |
 //! | `awaited` | The voters that a new cluster waits for before it admits clients |
 //! | `gossip` | Whom a node sends its roster or a `Hello` to |
 //! | `hellos` | The processes that know no leader, and whether one has taken a member's place |

@@ -15,7 +15,7 @@ pub struct Options {
     pub(super) configured: Members,
     /// The endpoints that take the place of the roster's.
     pub(crate) reach: Option<Members>,
-    /// The member that founds a new cluster without `taranis cluster init`.
+    /// The member that founds a new cluster.
     pub(crate) founder: Option<i32>,
     pub(crate) past: Past,
     /// Whether the log can reach other members.

@@ -21,7 +21,6 @@ use crate::{
         report::{Report, millis},
     },
     module::membership::settings::Mode,
-    node::StoppedMember,
 };
 
 /// How long a step may go without progress before the run fails.
@@ -106,9 +105,7 @@ impl<'a> Supervisor<'a> {
             } else {
                 Mode::Static
             };
-            if has_roster && member == 0 {
-                StoppedMember::init(&settings)?;
-            }
+            settings.membership.founder = has_roster.then_some(0);
             self.nodes
                 .add(&directories.node(member), &settings.to_toml())?;
             let pid = self.nodes.start(member)?;

@@ -22,8 +22,6 @@ use crate::{
 /// One command's change.
 #[derive(Debug)]
 pub enum Edit {
-    /// Makes the node the only voter of a cluster that it proposes.
-    Found(Roster, Incarnation),
     /// Makes a survivor the only voter of a new cluster, whose roster has it first.
     Force(Roster, Incarnation),
     /// Removes the roster.
@@ -65,7 +63,6 @@ impl Edit {
 
     fn apply(&self, record: &mut Record) {
         match self {
-            Self::Found(roster, incarnation) => found(record, roster.clone(), *incarnation),
             Self::Force(roster, incarnation) => {
                 let generation = record.ownership.generation;
                 record.ownership = Ownership {
@@ -78,7 +75,11 @@ impl Edit {
                     ..Ownership::default()
                 };
                 record.lack.get_or_insert_default().is_accepted = true;
-                found(record, roster.clone(), *incarnation);
+                record.former_roster = None;
+                record.roster = Some(Stored {
+                    incarnation: *incarnation,
+                    standing: Standing::Known(roster.clone()),
+                });
             }
             Self::MakeStatic => {
                 (record.roster, record.former_roster, record.member_ids) = (None, None, None);
@@ -105,14 +106,6 @@ impl Edit {
             }
         }
     }
-}
-
-fn found(record: &mut Record, roster: Roster, incarnation: Incarnation) {
-    record.former_roster = None;
-    record.roster = Some(Stored {
-        incarnation,
-        standing: Standing::Known(roster),
-    });
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Offline commands that found a cluster, recover one after a loss, or end the use of a roster
+//! Offline commands that recover a cluster after a loss, or end the use of a roster
 //! (09 §19.4 A and K).
 
 mod edits;
@@ -11,7 +11,7 @@ use std::{
 
 use taranis_archive::secret_rng::system_key;
 use taranis_runtime::{
-    io::{Disk as _, OsDisk},
+    io::OsDisk,
     mem::dir_lock::{DirectoryLock, LOCK_FILE_NAME},
 };
 use taranis_transport::tools::stat::grouped;
@@ -30,11 +30,7 @@ use crate::{
         roster::{Incarnation, Roster, RosterVersion, Standing, Stored},
     },
     module::membership::settings::Mode,
-    node::{
-        NodeSettings,
-        checks::file_systems::LOST_AND_FOUND,
-        founding::{allow_successor, hidden_data},
-    },
+    node::NodeSettings,
     storage::{
         node_state::{self, Format},
         record::{self, Found, Record},
@@ -92,11 +88,7 @@ impl<'a> StoppedMember<'a> {
             _ => error,
         };
         (fs::metadata(&path).map_err(explain)).map_err(of_file(&path))?;
-        Self::lock(settings)
-    }
-
-    fn lock(settings: &'a NodeSettings) -> Result<Self, OperatorError> {
-        let ((members, own), directories) = (own_entry(settings)?, directories_of(settings));
+        let (members, own) = own_entry(settings)?;
         let mut locks = Vec::new();
         for directory in [directories.cluster, directories.archive] {
             locks.extend(lock_stopped(directory)?);
@@ -109,54 +101,6 @@ impl<'a> StoppedMember<'a> {
             directories,
             _locks: locks,
         })
-    }
-
-    /// Makes a node the founder of a cluster, and returns a description. Its directories must be
-    /// empty, or have been used only by a node that never joined a cluster.
-    ///
-    /// The node founds the cluster once all others in `cluster.members` run on empty directories.
-    /// They become voters when they have joined. If they have a cluster, the node joins that.
-    /// A node that lists only itself founds none while it has the record of a former cluster.
-    ///
-    /// # Errors
-    /// [`OperatorError::Refused`] if a directory is not empty or the settings do not allow a new
-    /// roster, and otherwise as [`Self::hold`].
-    pub fn init(settings: &'a NodeSettings) -> Result<String, OperatorError> {
-        check_settings(settings)?;
-        let id = own_entry(settings)?.1.id;
-        if let Some(founder) = settings.membership.founder.filter(|it| *it != id) {
-            return Err(refused(format!(
-                "membership.founder=`{founder}` makes that member found the cluster when it starts, \
-                 so member {id} must not. Start the members without this command"
-            )));
-        }
-        if let Some(cause) = hidden_data(settings) {
-            return Err(refused(format!("member {id} founds no cluster: {cause}")));
-        }
-        let directories = directories_of(settings);
-        let both = [directories.cluster, directories.archive];
-        // A directory with a lock file may be in use, which is the more helpful error.
-        let unlocked = both.iter().filter(|it| !it.join(LOCK_FILE_NAME).exists());
-        if !has_never_joined(settings) {
-            for directory in unlocked {
-                check_empty(directory, directories)?;
-            }
-        }
-        for directory in both {
-            OsDisk
-                .create_directory(directory)
-                .map_err(of_file(directory))?;
-        }
-        let this = Self::lock(settings)?;
-        if !has_never_joined(settings) {
-            both.iter()
-                .try_for_each(|it| check_empty(it, directories))?;
-        }
-        let incarnation = draw()?;
-        let roster = Roster::founded(this.own.clone(), incarnation, this.members.others(id));
-        let identity = roster.identity;
-        this.write(&Edit::Found(roster, incarnation))?;
-        Ok(allow_successor(settings, this.members, identity))
     }
 
     /// Lets a member that lacks data elect a leader without that data, and returns a description. That
@@ -479,43 +423,6 @@ fn check_settings(settings: &NodeSettings) -> Result<(), OperatorError> {
         (Mode::Roster, None, None) => return Ok(()),
     };
     Err(refused(format!("membership.{fault}")))
-}
-
-/// Returns whether a node has run in its directories, but has neither a cluster nor any data.
-fn has_never_joined(settings: &NodeSettings) -> bool {
-    let directories @ Directories { cluster, archive } = directories_of(settings);
-    let is_blank = |record: Record| {
-        (record.roster).is_some_and(|it| it.standing == Standing::Blank)
-            && record.ownership.claim.confirmed().is_none()
-    };
-    let services = settings.cluster.context.service_count;
-    directories.read().is_ok_and(is_blank)
-        && Plan::read(cluster, archive, services).is_ok_and(|plan| !plan.has_data())
-}
-
-/// Checks that a directory is missing, or holds nothing that a node has written.
-fn check_empty(directory: &Path, both: Directories<'_>) -> Result<(), OperatorError> {
-    let entries = match fs::read_dir(directory) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        listed => listed.map_err(of_file(directory))?,
-    };
-    let interrupted = format!("{}.new", record::FILE_NAME);
-    for entry in entries {
-        let entry = entry.map_err(of_file(directory))?;
-        let (name, path) = (entry.file_name(), entry.path());
-        let is_harmless = [LOST_AND_FOUND, &interrupted].iter().any(|it| name == *it)
-            || name.to_string_lossy().starts_with(LOCK_FILE_NAME);
-        // One of the two directories may lie inside the other.
-        if !is_harmless && !both.cluster.starts_with(&path) && !both.archive.starts_with(&path) {
-            return Err(refused(format!(
-                "{} holds {name:?}; expected an empty directory. A cluster is founded only once, \
-                 so a member that has run only needs to be started. After the loss of a majority, \
-                 `taranis cluster force` with the same flags starts one from restored directories",
-                directory.display()
-            )));
-        }
-    }
-    Ok(())
 }
 
 /// Gives the files that these commands create to the owner of their directory, so that a node can

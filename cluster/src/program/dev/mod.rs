@@ -22,7 +22,7 @@ use super::{
     member_files::{self, Host, NewFile, PORTS_PER_MEMBER, quoted, system},
 };
 use crate::{
-    node::{Members, NodeError, NodeSettings, StoppedMember},
+    node::{Members, NodeError, NodeSettings},
     program::{
         number,
         ports::{PORTS_NAME, free_ports},
@@ -33,7 +33,7 @@ use crate::{
 const NODES: u16 = 3;
 /// The settings that let admin and membership commands be tried.
 const ADMINISTRATION: &str =
-    "\n[membership]\nmode = \"roster\"\n\n[admin]\nusers = \"$CONFIG_DIR/admins\"\n";
+    "\n[membership]\nmode = \"roster\"\nfounder = 0\n\n[admin]\nusers = \"$CONFIG_DIR/admins\"\n";
 const PASSWORD_FILE: &str = "password";
 /// The free shared memory below which the drivers use the temporary directory instead.
 const SHM_NEEDED: u64 = 512 << 20;
@@ -151,7 +151,6 @@ impl Dev {
         files.push(NewFile::private("admins", admins));
         files.push(NewFile::private(PASSWORD_FILE, password + "\n"));
         member_files::write_all(&files, root)?;
-        StoppedMember::init(&NodeSettings::load(&[first], |_| None, &[])?)?;
         Ok(members)
     }
 

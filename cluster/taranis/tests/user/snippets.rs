@@ -75,8 +75,6 @@ fn configure(settings: NodeSettings) -> Result<(), Box<dyn Error>> {
     let encryption = taranis::driver::encryption::EncryptionSettings::new("key", "trusted");
     let mut settings = settings.with_encryption(encryption).with_roster();
     settings.set("integrity.scrub_interval", "12h")?;
-    // Once, on one member, before its first start:
-    taranis::cluster::operator::StoppedMember::init(&settings)?;
     Ok(())
 }
 

@@ -62,9 +62,20 @@ impl Cluster {
 
     /// Founds a cluster of `voters` on the first of them, and waits until all of them vote.
     fn found(&mut self, voters: &[usize]) {
-        self.expect(self.offline(voters[0], "init"), 0, "founds cluster");
+        self.name_founder(voters[0]);
         voters.iter().for_each(|id| self.nodes.start_node(*id));
         self.await_roles(voters, &[]);
+    }
+
+    /// Makes a node's settings name it as the founder.
+    fn name_founder(&self, id: usize) {
+        let path = self.nodes.config(id);
+        let config = fs::read_to_string(path).unwrap();
+        fs::write(
+            path,
+            config.replace(ROSTER, &format!("{ROSTER}\nfounder = {id}")),
+        )
+        .unwrap();
     }
 
     /// Sets a node's `[membership]` section, and lists it and the members `listed`.

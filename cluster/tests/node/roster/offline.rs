@@ -67,7 +67,7 @@ fn the_roster_is_turned_on_in_a_static_cluster_and_off_again() {
     cluster.await_roles(&BOTH, &[2]);
 
     let in_use = format!("in use by pid {}", cluster.nodes.pid(0));
-    for command in ["static", "init", "force --accept-loss"] {
+    for command in ["static", "force --accept-loss"] {
         cluster.expect(cluster.offline(0, command), 1, &in_use);
     }
     (0..3).for_each(|id| cluster.nodes.kill(id));
@@ -106,14 +106,8 @@ fn the_roster_is_turned_on_in_a_static_cluster_and_off_again() {
 #[test]
 fn a_learner_is_forced_and_an_old_voter_that_returns_is_named_and_not_counted() {
     let mut cluster = Cluster::configure("roster-force", None, 2, &[0], &LONG_TIMEOUTS);
-    cluster.set(0, &[], "");
-    cluster.expect(cluster.offline(0, "init"), 1, "expected `roster`");
-    assert!(!cluster.nodes.cluster_dir(0).exists());
     cluster.set(0, &[], ROSTER);
-    cluster.expect(cluster.offline(0, "init"), 0, "founds cluster");
-    let founded = files(&cluster, 0);
-    cluster.expect(cluster.offline(0, "init"), 1, "expected an empty directory");
-    assert_eq!(files(&cluster, 0), founded);
+    cluster.name_founder(0);
     (0..2).for_each(|id| cluster.nodes.start_node(id));
     cluster.await_line(0, &["has the roster"]);
     cluster.eventually(cluster.local(0, "add #1"), 0, "learners [1]");
@@ -222,12 +216,13 @@ fn a_cluster_with_a_roster_is_seeded_and_is_restored_from_its_backup() {
 }
 
 #[test]
-fn a_forgotten_init_is_reported_and_can_be_run_later_and_a_founder_lists_missing_members() {
+fn a_forgotten_founder_is_reported_and_can_be_named_later_and_a_founder_lists_missing_members() {
     let mut cluster = Cluster::configure("roster-forgotten", None, 2, &[0, 1], &[]);
     cluster.nodes.start_node(0);
-    cluster.await_line(0, &["run `taranis cluster init`"]);
+    cluster.await_line(0, &["set membership.founder"]);
     cluster.nodes.terminate(0);
-    cluster.expect(cluster.offline(0, "init"), 0, "founds cluster");
+    cluster.expect(cluster.offline(0, "set-aside"), 0, "");
+    cluster.name_founder(0);
     cluster.nodes.start_node(0);
     cluster.await_line(0, &["founds its cluster once the members [1] run"]);
     cluster.nodes.start_node(1);
@@ -242,25 +237,25 @@ fn a_forgotten_init_is_reported_and_can_be_run_later_and_a_founder_lists_missing
     cluster
         .nodes
         .until("it is blank", || is_blank().then_some(()));
+    // So it proposes none, even as a founder.
     cluster.nodes.kill(1);
-    cluster.expect(cluster.offline(1, "init"), 1, "founded only once");
+    cluster.name_founder(1);
+    cluster.nodes.start_node(1);
+    cluster.await_line(1, &["no member of a cluster has answered"]);
+    assert!(record_in(&cluster.nodes.cluster_dir(1)).contains("standing=blank"));
 }
 
 #[test]
-fn init_config_writes_settings_with_which_a_cluster_is_founded() {
+fn init_config_names_one_founder_in_the_settings_of_all_members() {
     let dir = taranis_runtime::testing::FreshDir::on_disk("roster-init-config");
     let taranis = |words: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_taranis"));
         run(command.args(words.split(' ')).current_dir(dir.path()))
     };
     let written = taranis("cluster init-config --roster --hosts 127.0.0.1,127.0.0.1,127.0.0.1");
-    let (_, advice) = written.text.split_once("  taranis ").unwrap();
-    let founded = taranis(advice.split_once("    #").unwrap().0);
-    assert_eq!(founded.status, Some(0), "{written:?} {founded:?}");
-    let roster = record_in(&dir.join("node-0/cluster"));
-    assert_eq!(
-        roster.matches("member=learner voter none").count(),
-        2,
-        "{roster}"
-    );
+    assert!(written.text.contains("start all members"), "{written:?}");
+    for id in 0..3 {
+        let printed = taranis(&format!("node --config node-{id}.toml --print-config"));
+        assert!(printed.text.contains("\nfounder = 0\n"), "{printed:?}");
+    }
 }

@@ -339,7 +339,7 @@ fn a_java_member_refuses_a_packed_log_and_its_snapshots() {
 fn each_release_reads_the_packs_of_the_other_and_repeats_its_outcomes() {
     let (test, released) = ("packing-upgrade", released_binary());
     let mut cluster = Cluster::configure(test, None, 3, &ALL, &LONG_TIMEOUTS);
-    cluster.expect(cluster.offline(0, "init"), 0, "founds cluster");
+    cluster.name_founder(0);
     [0, 1]
         .into_iter()
         .for_each(|id| cluster.nodes.start_node(id));

@@ -42,6 +42,9 @@
 {{- /* A static member founds no cluster without a place for its identity file, and a pod has only its volume. */}}
 {{- if ne (lower $env.TARANIS_MEMBERSHIP_MODE) "roster" }}
 {{- $env = merge $env (dict "TARANIS_MEMBERSHIP_IDENTITY_DIR" "/var/lib/taranis") }}
+{{- else }}
+{{- /* The first pod founds a cluster only on an empty volume, and only if no other member has data. */}}
+{{- $env = merge $env (dict "TARANIS_MEMBERSHIP_FOUNDER" "0") }}
 {{- end }}
 {{- toJson $env }}
 {{- end -}}
@@ -58,7 +61,7 @@ resources:
   {{- toYaml .Values.resources | nindent 2 }}
 {{- end -}}
 
-{{/* What the node's container and the one that founds the cluster have in common. */}}
+{{/* The node's limits, variables and volumes. */}}
 {{- define "taranis.container" -}}
 {{ include "taranis.limits" . }}
 env:

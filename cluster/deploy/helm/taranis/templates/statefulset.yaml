@@ -1,5 +1,3 @@
-{{- $env := include "taranis.env" . | fromJson }}
-{{- $hasRoster := eq (lower $env.TARANIS_MEMBERSHIP_MODE) "roster" }}
 {{- $generatesKeys := include "taranis.generatesKeys" . }}
 {{- include "taranis.checkMembers" . }}
 {{- include "taranis.checkEncryption" . }}
@@ -70,10 +68,8 @@ spec:
                   matchLabels:
                     {{- include "taranis.selector" . | nindent 20 }}
         {{- end }}
-      {{- if or $generatesKeys $hasRoster }}
-      initContainers:
-      {{- end }}
       {{- if $generatesKeys }}
+      initContainers:
         # Helm cannot compute public keys. Only this container sees the other members' private ones.
         - name: trust
           image: {{ .Values.initImage | default $image | quote }}
@@ -83,15 +79,6 @@ spec:
           volumeMounts:
             - { name: keys, mountPath: /keys, readOnly: true }
             - { name: trusted, mountPath: /trust }
-      {{- end }}
-      {{- if $hasRoster }}
-        # This does nothing except on the first pod's empty volume. Even there, the node founds no
-        # cluster while another member has data.
-        - name: init
-          image: {{ .Values.initImage | default $image | quote }}
-          command: [taranis]
-          args: [cluster, init, --if-needed]
-          {{- include "taranis.container" . | nindent 10 }}
       {{- end }}
       containers:
         - name: taranis

@@ -96,7 +96,7 @@ fn the_record_keeps_an_isolated_founder_from_founding_however_it_is_started() {
     stage.replace_disk(0);
     assert_founds_nothing(&mut stage);
 
-    // `taranis cluster init` has run again, and the record is damaged.
+    // A proposal is stored again, and the record is damaged.
     stage.kill(0);
     stage.wipe(0);
     stage.found(&[0]);

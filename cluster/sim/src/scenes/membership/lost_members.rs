@@ -68,7 +68,7 @@ fn stay_outside(stage: &mut RosterStage, nodes: &[usize], ns: u64) {
     });
 }
 
-/// Empties the first machine, runs `taranis cluster init` there, and starts its node.
+/// Empties the first machine, stores a proposal there, and starts its node.
 fn found_again(stage: &mut RosterStage) {
     stage.kill(0);
     stage.wipe(0);

@@ -5,13 +5,14 @@ use clap::{Command, Subcommand as _};
 use super::Sub;
 
 /// The first subcommand of each group, and the group's heading.
-const GROUPS: [(&str, &str); 6] = [
+const GROUPS: [(&str, &str); 7] = [
     ("init-config", "Set up a new cluster"),
     ("status", "Inspect a running cluster"),
     ("snapshot", "Control a running cluster"),
     ("add", "Change the members"),
-    ("recording-log", "Inspect a node's files"),
-    ("invalidate", "Repair a stopped node"),
+    ("log", "Inspect a node's files"),
+    ("restore", "Repair a stopped node"),
+    ("describe", "As in Aeron's ClusterTool"),
 ];
 
 /// Returns a help template for `clap`, which has no headings for subcommands.

@@ -4,7 +4,6 @@ mod admin_command;
 mod change;
 mod files;
 mod help;
-mod init;
 mod inspect;
 mod install;
 mod local_target;
@@ -44,40 +43,17 @@ pub(crate) struct Cluster {
 enum Sub {
     InitConfig(crate::cli::commands::init_config::InitConfig),
     Install(install::Install),
-    /// Found a cluster with a roster, in the empty directories of one of its nodes.
-    Init(init::Init),
     /// Show the role, position and health of every member, from any machine.
     Status(status::Status),
     /// Show the slowest recent commits and duty cycles of every member, and their causes.
     Slow(slow::Slow),
-    /// Show a node's role, term, commit position and snapshot count, or a backup's progress.
-    Describe(inspect::Describe),
-    /// List all members, as one node sees them.
-    Members(inspect::Members),
-    /// Print the leader's member id. Fails if there is no leader.
-    Leader(inspect::Leader),
     /// Take a snapshot on all nodes, from which they can restart.
     Snapshot(admin_command::LeaderTarget),
-    /// Stop accepting messages from clients.
-    Suspend(admin_command::LeaderTarget),
-    /// Resume a suspended cluster.
-    Resume(admin_command::LeaderTarget),
     /// Transfer the leadership to another member, for example before stopping or upgrading this
     /// node.
     Transfer(transfer::Transfer),
     /// Activate a version of the service's logic, once all members support it.
     Activate(admin_command::Activate),
-    /// Take a snapshot on all nodes, and then stop them.
-    Shutdown(admin_command::LeaderTarget),
-    /// Stop all nodes without taking a snapshot.
-    Abort(admin_command::LeaderTarget),
-    /// Take a snapshot on standby nodes only.
-    StandbySnapshot(admin_command::LeaderTarget),
-    /// Make one node copy the latest snapshot that a standby node has announced to it.
-    ReplicateStandbySnapshot(admin_command::CommandTarget),
-    /// Make one node invalidate the snapshots that are missing from its archive.
-    #[command(alias = "validate-recording-log")]
-    Validate(admin_command::CommandTarget),
     /// Check the log and the snapshots for damage now, and repair it. Fails if damage remains.
     Scrub(scrub::Scrub),
     /// Add learners, which run the services but do not vote, or voters.
@@ -92,8 +68,6 @@ enum Sub {
     Replace(change::Replace),
     /// Change the endpoints of members, which you then start at their new addresses.
     Move(change::Move),
-    /// List the terms and snapshots of a running or stopped node.
-    RecordingLog(files::Files),
     /// Print the events in the log of a running or stopped node.
     Log(log::Log),
     /// List the contents of a snapshot, or extract the service's part.
@@ -101,14 +75,6 @@ enum Sub {
     /// Show the error logs of the consensus module, driver and services of a running or stopped
     /// node.
     Errors(files::Errors),
-    /// Show the snapshot, the log and the roster that a node would start from.
-    RecoveryPlan(files::RecoveryPlan),
-    /// Mark the latest snapshot of a stopped node as invalid.
-    #[command(alias = "invalidate-latest-snapshot")]
-    Invalidate(files::Files),
-    /// Make a stopped node begin a new log from its latest snapshot. All later entries are lost.
-    #[command(alias = "seed-recording-log-from-snapshot")]
-    Seed(files::Seed),
     /// Make a stopped member begin a new cluster from a backup, or from an earlier position or time. All later
     /// entries are lost.
     Restore(restore::Restore),
@@ -118,9 +84,6 @@ enum Sub {
     AcceptDamage(restore::AcceptDamage),
     /// Let a stopped gateway go on after a restore, a rollback or an expiry.
     ResumeGateway(restore::ResumeGateway),
-    /// Sort the entries of a stopped node's recording log into log order.
-    #[command(alias = "sort-recording-log")]
-    Sort(files::Files),
     /// Repair a stopped node's recording log: invalidate the snapshots that are missing from its
     /// archive, and drop a partly written last entry.
     Repair(files::WithArchive),
@@ -137,6 +100,40 @@ enum Sub {
     Force(roster::Force),
     /// Remove the roster of a stopped member, so that cluster.members lists the members again.
     Static(roster::Stopped),
+    /// Show a node's role, term, commit position and snapshot count, or a backup's progress.
+    Describe(inspect::Describe),
+    /// List all members, as one node sees them.
+    Members(inspect::Members),
+    /// Print the leader's member id. Fails if there is no leader.
+    Leader(inspect::Leader),
+    /// Stop accepting messages from clients.
+    Suspend(admin_command::LeaderTarget),
+    /// Resume a suspended cluster.
+    Resume(admin_command::LeaderTarget),
+    /// Take a snapshot on all nodes, and then stop them.
+    Shutdown(admin_command::LeaderTarget),
+    /// Stop all nodes without taking a snapshot.
+    Abort(admin_command::LeaderTarget),
+    /// Take a snapshot on standby nodes only.
+    StandbySnapshot(admin_command::LeaderTarget),
+    /// Make one node copy the latest snapshot that a standby node has announced to it.
+    ReplicateStandbySnapshot(admin_command::CommandTarget),
+    /// Make one node invalidate the snapshots that are missing from its archive.
+    #[command(alias = "validate-recording-log")]
+    Validate(admin_command::CommandTarget),
+    /// List the terms and snapshots of a running or stopped node.
+    RecordingLog(files::Files),
+    /// Show the snapshot, the log and the roster that a node would start from.
+    RecoveryPlan(files::RecoveryPlan),
+    /// Mark the latest snapshot of a stopped node as invalid.
+    #[command(alias = "invalidate-latest-snapshot")]
+    Invalidate(files::Files),
+    /// Make a stopped node begin a new log from its latest snapshot. All later entries are lost.
+    #[command(alias = "seed-recording-log-from-snapshot")]
+    Seed(files::Seed),
+    /// Sort the entries of a stopped node's recording log into log order.
+    #[command(alias = "sort-recording-log")]
+    Sort(files::Files),
 }
 
 /// The flags that identify a running node by its driver.
@@ -180,7 +177,6 @@ impl Cluster {
             Sub::Slow(slow) => slow.run(),
             Sub::InitConfig(init) => init.run(),
             Sub::Install(install) => install.run(),
-            Sub::Init(init) => init.run(),
             Sub::Add(add) => add.run(),
             Sub::Promote(ids) => ids.promote(),
             Sub::Demote(ids) => ids.demote(),

@@ -73,18 +73,6 @@ impl Stopped {
         settings
     }
 
-    pub(super) fn init(&self) -> Result<ExitCode, NodeError> {
-        self.run(|settings| {
-            let done = StoppedMember::init(settings)?;
-            CLI.print(&format!("{done}\n"))?;
-            CLI.note(
-                "Do not run this command for the other members. If they have a cluster already, \
-                 this node joins that one when all are started.",
-            );
-            Ok(ExitCode::SUCCESS)
-        })
-    }
-
     pub(super) fn accept_loss(&self) -> Result<ExitCode, NodeError> {
         self.run(|settings| {
             CLI.print(&format!("{}\n", StoppedMember::accept_loss(settings)?))?;

@@ -30,6 +30,8 @@ const ROSTER: &str = "
 [membership]
 # Once the cluster has changed, cluster.members only needs this node's own entry to be current.
 mode = \"roster\"
+# This member founds the cluster, once all members run on empty directories.
+founder = 0
 ";
 /// The settings that `--insecure` adds.
 const INSECURE: &str = "
@@ -291,17 +293,9 @@ impl InitConfig {
             );
         }
         let places = files.iter().zip(&self.hosts);
-        let mut places = places
-            .map(|(file, host)| (quoted(file), host.as_str()))
-            .peekable();
-        text += &match places.peek().filter(|_| self.roster) {
-            Some((file, host)) => format!(
-                "found the cluster on the first:\n  \
-                 taranis cluster init --config {file}    # on {host}\nStart all members:\n"
-            ),
-            None => "start all members:\n".to_owned(),
-        };
+        text += "start all members:\n";
         for (file, host) in places {
+            let (file, host) = (quoted(file), host.as_str());
             text += &format!("  taranis node --config {file}    # on {host}\n");
         }
         text + &format!(

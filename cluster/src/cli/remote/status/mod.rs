@@ -434,7 +434,7 @@ impl MemberStatus {
                 let mut detail = "it has no roster, and its log says what it waits for; check that the others run and trust its key".to_owned();
                 // A member that does not answer may have the cluster.
                 if all_answer {
-                    detail += "; if it has had data, check cluster.dir and its mount; a new cluster needs membership.founder, or `taranis cluster init` with one node's settings; a backup needs `restore`";
+                    detail += "; if it has had data, check cluster.dir and its mount; a new cluster needs membership.founder; a backup needs `restore`";
                 }
                 Health::new("not a member", &detail)
             }

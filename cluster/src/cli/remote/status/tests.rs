@@ -324,7 +324,11 @@ fn every_node_of_a_cluster_that_lacks_its_init_says_so() {
         ..report(id, Code::Canvass, &own[id as usize])
     });
     let text = status(reports.map(Some)).to_text();
-    assert_eq!(text.matches("`taranis cluster init`").count(), 3, "{text}");
+    assert_eq!(
+        text.matches("needs membership.founder").count(),
+        3,
+        "{text}"
+    );
 }
 
 #[test]
@@ -360,7 +364,7 @@ fn the_status_advises_founding_a_cluster_only_if_no_member_has_a_roster() {
         };
         let first = all_answer.then(|| report(0, Code::Canvass, &[]));
         let status = status([first, Some(report(1, Code::Canvass, &own)), Some(other)]);
-        assert_eq!(status.to_text().contains("cluster init"), is_advised);
+        assert_eq!(status.to_text().contains("membership.founder"), is_advised);
     }
 }
 
