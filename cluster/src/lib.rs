@@ -28,7 +28,7 @@
 //! | `backup` | Copies a running cluster. Members can be started from the copy. |
 //! | `admin` | Inspects and commands a member, for a caller on its machine or for the remote tool. |
 //! | `node` | Runs a driver, an archive, a consensus module and services as agents of one process: on their own threads, in the caller's loop, or on a simulated machine. |
-//! | `client/connection` | The client that starts a media driver if none runs. |
+//! | `connection` | The media driver that a client or a tool runs in its own process, and the client that starts one if none runs. |
 //! | `replay` | Reads a recorded log, and runs a service over it. |
 //! | `testing` | The test kit for users' services. |
 //! | `program` | The `main` of a program that runs a member. It needs the feature `main`. |
@@ -84,6 +84,7 @@ pub mod archive_ops;
 pub mod backup;
 pub mod cli;
 pub mod client;
+pub mod connection;
 pub mod consensus;
 #[cfg(feature = "cli")]
 pub mod demo;

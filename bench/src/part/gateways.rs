@@ -4,10 +4,8 @@
 use taranis::typed::{Context, Data, Service, Typed};
 use taranis_cluster::{
     cli::echo::Echo,
-    client::{
-        ClientEvent, ClusterClient, ClusterContext, Consumer, Cursor, QueryOptions,
-        connection::client_of, typed,
-    },
+    client::{ClientEvent, ClusterClient, ClusterContext, Consumer, Cursor, QueryOptions, typed},
+    connection::client_of,
     service::{
         ClientSession, Cluster, ClusteredService, Query, QueryError, Rejection, ServiceError,
         Snapshot, SnapshotReader, SnapshotWriter,

@@ -21,8 +21,7 @@
 //! A [query](BlockingClient::query) reads a service's state without writing to the log. A
 //! [`Consumer`] reads its output stream.
 //!
-//! [`connection`] adds a client that starts a media driver if none runs. It builds that driver as a
-//! node does, so it is a layer of its own above `node`, and nothing else in this folder uses it.
+//! The layer [`connection`](crate::connection) adds a client that starts a media driver if none runs.
 
 mod absence;
 mod admin;
@@ -30,7 +29,6 @@ mod affiliation;
 mod backlog;
 mod blocking;
 mod connect;
-pub mod connection;
 mod consumer;
 mod context;
 mod egress;

@@ -176,8 +176,9 @@ pub mod cluster {
             AdminResponse, BlockingClient, CallerId, ClientEvent, ClusterClient, ClusterContext,
             ClusterError, ClusterSession, Connect, Consumer, Cursor, Egress, Endpoints, Level,
             Queries, QueryAnswer, QueryOptions, Reconnection, ShutdownHold, State,
-            connection::ClusterConnection, endpoints_from_env,
+            endpoints_from_env,
         },
+        connection::ClusterConnection,
         consensus::{
             codecs::{
                 AdminResponseCode, CloseReason, ClusterTimeUnit, EventCode,

@@ -231,7 +231,7 @@ const LAYERS: [&str; 16] = [
     "backup",
     "admin",
     "node",
-    "client/connection",
+    "connection",
     "replay",
     "testing",
     "program",
@@ -268,8 +268,7 @@ fn uses_of_later_layers(name: &str, text: &str) -> Vec<String> {
     let Some((layer, rest)) = name.split_once('/').filter(|it| it.0 != "bin") else {
         return Vec::new();
     };
-    let holds_file = |layer: &&str| name.starts_with(&format!("{layer}/"));
-    let Some(level) = LAYERS.iter().rposition(holds_file) else {
+    let Some(level) = LAYERS.iter().position(|it| *it == layer) else {
         return vec![format!("{layer} is not a layer")];
     };
     if rest.contains("tests") {
@@ -291,11 +290,6 @@ fn uses_of_later_layers(name: &str, text: &str) -> Vec<String> {
         .flat_map(|root| code.split(root.as_str()).skip(1));
     let is_allowed = |used: &&str| *used == "NOTICE" || LAYERS[..=level].contains(used);
     let later = paths.flat_map(first_names).filter(|used| !is_allowed(used));
-    // A layer within another's folder is recognised by its last name.
-    let nested = LAYERS[level + 1..].iter().copied().filter(|layer| {
-        (layer.split_once('/')).is_some_and(|(_, inner)| code.contains(&format!("{inner}::")))
-    });
-    let later = later.chain(nested);
     later.map(|used| format!("{name} uses {used}")).collect()
 }
 
@@ -314,8 +308,8 @@ fn a_layer_of_the_cluster_uses_only_those_before_it() {
         count("client/a.rs", "use super::node; pub use crate::cli::A;"),
         0
     );
-    assert_eq!(count("client/connection/a.rs", "use crate::node::A;"), 0);
-    assert_eq!(count("node/a.rs", "use crate::client::connection::A;"), 1);
+    assert_eq!(count("connection/a.rs", "use crate::node::A;"), 0);
+    assert_eq!(count("node/a.rs", "use crate::connection::A;"), 1);
     assert_eq!(count("extra/mod.rs", ""), 1);
     let found: Vec<_> = sources("cluster")
         .iter()

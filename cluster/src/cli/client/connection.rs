@@ -13,7 +13,7 @@ use taranis_transport::client::{Client, Context, Handlers};
 
 use super::{CLI, ClusterFlags, refused};
 use crate::{
-    client::connection::driver::{OwnDriver, has_driver, has_usable_driver},
+    connection::driver::{OwnDriver, has_driver, has_usable_driver},
     node::{NodeError, encryption::check_driver_against_variables},
 };
 

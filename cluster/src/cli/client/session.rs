@@ -10,8 +10,9 @@ use crate::{
     cli::remote::RemoteContext,
     client::{
         AWAITING_MEMBER, ClusterClient, ClusterContext, ClusterError, ClusterSession, Connect,
-        ENDPOINTS_VARIABLE, connection::egress::egress_towards,
+        ENDPOINTS_VARIABLE,
     },
+    connection::egress::egress_towards,
     node::NodeError,
     program::number,
 };

@@ -3,10 +3,10 @@
 use std::{collections::VecDeque, time::Duration};
 
 use taranis_cluster::{
-    client::{
-        connection::client_of,
-        typed::{declare_version, non_blocking, request_guarded, take_notifications, take_replies},
+    client::typed::{
+        declare_version, non_blocking, request_guarded, take_notifications, take_replies,
     },
+    connection::client_of,
     service::typed::Exchange,
 };
 

@@ -4,10 +4,8 @@ use std::{collections::VecDeque, io, os::fd::BorrowedFd, time::Duration};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use taranis_cluster::{
-    client::{
-        connection::{ClientDriver, client_of},
-        typed::{client_of_consumer, declare_version, is_outdated, redeclare_version},
-    },
+    client::typed::{client_of_consumer, declare_version, is_outdated, redeclare_version},
+    connection::{ClientDriver, client_of},
     service::typed::Exchange,
 };
 

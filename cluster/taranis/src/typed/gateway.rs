@@ -5,12 +5,12 @@ use std::{io, os::fd::BorrowedFd, path::PathBuf, time::Duration};
 use taranis_cluster::{
     client::{
         ShutdownHold,
-        connection::{ClientDriver, client_of},
         typed::{
             Reply, cluster_of, declare_gateway, is_outdated, passed, renew_if_forgotten,
             take_replies,
         },
     },
+    connection::{ClientDriver, client_of},
     service::typed::Exchange,
 };
 

@@ -17,7 +17,7 @@ use taranis::{
     Now,
     typed::{decode, encode},
 };
-use taranis_cluster::client::connection::{ClientDriver, client_of};
+use taranis_cluster::connection::{ClientDriver, client_of};
 use taranis_cluster::node::metrics::agents::AgentTable;
 use taranis_runtime::{
     signals,

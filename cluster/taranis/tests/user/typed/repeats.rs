@@ -7,7 +7,7 @@ use taranis::{
     cluster::{ClusterConnection, Rejection},
     typed::{Client, Context, Data, Service, Typed, decode, encode},
 };
-use taranis_cluster::client::connection::client_of;
+use taranis_cluster::connection::client_of;
 use taranis_runtime::testing::until;
 
 use crate::{

@@ -1,4 +1,6 @@
 //! Connects a client with one call. It starts a media driver if none runs, and leaves signals alone.
+//!
+//! It builds that driver as a node does, so it is a layer above `node`.
 
 pub(crate) mod driver;
 pub(crate) mod egress;
@@ -31,7 +33,7 @@ pub struct ClientDriver {
 /// directory, or else a small one in this process. Dropping it closes the session.
 ///
 /// ```no_run
-/// # use taranis_cluster::client::connection::ClusterConnection;
+/// # use taranis_cluster::connection::ClusterConnection;
 /// let mut cluster = ClusterConnection::open("0=localhost:9002,1=localhost:9102,2=localhost:9202")?;
 /// println!("{}", cluster.request(b"colour")?.escape_ascii());
 /// # Ok::<(), taranis_cluster::client::ClusterError>(())
