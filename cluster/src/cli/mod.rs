@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `commands` | The arguments and the body of each subcommand. Start here. |
 //! | `client`, `hexadecimal` | The flags and the steps with which a command sends messages. `taranis-bench` shares them. |
-//! | [`remote`], `private_driver` | The tool behind `taranis cluster --endpoints`, and the driver that it starts |
+//! | [`remote`], `tool_client` | The tool behind `taranis cluster --endpoints`, and its client of a private driver |
 //! | [`restore`], [`scrub`] | Restoring a cluster to an earlier entry, and verifying a node's recordings |
 //! | `echo` | The service against which latency is measured |
 //!
@@ -19,12 +19,12 @@ pub mod commands;
 pub mod echo;
 #[cfg(feature = "cli")]
 mod hexadecimal;
-mod private_driver;
 pub mod remote;
 pub mod restore;
 pub mod scrub;
 #[cfg(feature = "cli")]
 mod set_aside;
+mod tool_client;
 
 use std::{fs::OpenOptions, io, path::Path};
 

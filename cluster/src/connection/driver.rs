@@ -1,14 +1,21 @@
-//! The media driver that a client runs in its own process if it finds none.
+//! The small media driver that a client or a tool runs in its own process.
+//!
+//! | | A client's, if it finds none | A tool's |
+//! |---|---|---|
+//! | Environment variables | apply | are ignored |
+//! | Directory | in `/dev/shm` if possible | in the system's temporary directory if possible |
+//! | A drop | stops it in order | does not wait for what it has yet to send |
 
 use std::{
-    fs,
-    os::unix::fs::MetadataExt as _,
+    fs::{self, DirBuilder},
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
     path::{Path, PathBuf},
     process,
 };
 
 use taranis_runtime::{
     clock::Now,
+    config::Bytes,
     mem::{
         RegionMapper,
         dir_lock::{DirectoryLock, Owner},
@@ -21,13 +28,13 @@ use taranis_transport::{
 use tempfile::TempDir;
 
 use crate::{
-    node::{NodeBuilder, NodeError, NodeSettings, Running},
+    node::{NodeBuilder, NodeError, NodeSettings, Running, ThreadingMode},
     storage::temporary::temporary_directory,
 };
 
-/// The settings of a driver in this process, which variables override. Its log buffers fit into a
+/// The settings of a client's driver, which variables override. Its log buffers fit into a
 /// container's shared memory, and it notices the end of a stream soon.
-const OWN_DRIVER: [&str; 5] = [
+const CLIENT_SETTINGS: [&str; 5] = [
     "process.threading_mode=SHARED",
     "driver.term_buffer_length=4m",
     "driver.ipc_term_buffer_length=4m",
@@ -35,14 +42,22 @@ const OWN_DRIVER: [&str; 5] = [
     "driver.timer_interval=50ms",
 ];
 
-/// The beginning of a private directory's name, and the name of the driver's directory in it.
+/// The beginning of the name of a client's private directory.
 const PREFIX: &str = "taranis-client-";
+/// The name of the driver's directory in a private one.
 const DRIVER: &str = "driver";
 
 /// A driver in this process. Drop its clients first.
 pub(crate) struct OwnDriver {
     running: Option<Running>,
-    _private: Option<TempDir>,
+    /// `None` if the driver's directory is one in which other programs find it.
+    private: Option<PrivateDirectory>,
+}
+
+/// A directory that is closed to other users, and that is deleted on drop.
+enum PrivateDirectory {
+    OfClient(TempDir),
+    OfTool(PathBuf),
 }
 
 /// Returns whether a driver runs or starts in the context's directory.
@@ -64,22 +79,18 @@ pub(crate) fn has_usable_driver(context: &Context) -> Result<bool, ClientError> 
 }
 
 impl OwnDriver {
-    /// Starts a driver in `dir` if it `is_shared`, and otherwise in a private directory that it stores
+    /// Starts a client's driver in `dir` if it `is_shared`, and otherwise in a private directory that it stores
     /// there. Returns `None` if another process was quicker to start a driver in `dir`.
-    pub(crate) fn start(
+    pub(crate) fn for_client(
         dir: &mut PathBuf,
         is_shared: bool,
         adjust: impl FnOnce(&mut NodeSettings) -> Result<(), NodeError>,
     ) -> Result<Option<Self>, NodeError> {
         let mut private = None;
         if !is_shared {
-            let made = temporary_directory(PREFIX, Path::new("/dev/shm"))
-                .or_else(|_| temporary_directory(PREFIX, &std::env::temp_dir()));
-            let made = made.map_err(|cause| NodeError::system("/dev/shm", cause))?;
-            remove_abandoned(made.path());
-            *dir = private.insert(made).path().join(DRIVER);
+            *dir = private.insert(PrivateDirectory::of_client()?).driver_dir();
         }
-        let mut settings = NodeSettings::from_env(&OWN_DRIVER)?;
+        let mut settings = NodeSettings::from_env(&CLIENT_SETTINGS)?;
         adjust(&mut settings)?;
         settings.driver.dir = Some(dir.clone());
         // A directory that was there before may hold the user's files.
@@ -87,23 +98,104 @@ impl OwnDriver {
         // These variables are meant for a node, which may have the port and the core.
         settings.process.metrics_endpoint = None;
         settings.process.data_path_core = -1;
-        let mut builder = NodeBuilder::without_signals();
-        match builder.add_driver(&settings) {
-            Err(NodeError::InUse { .. }) => return Ok(None),
-            added => added?,
+        match Self::launch(&settings, private, |_, _| Ok(())) {
+            Err(NodeError::InUse { .. }) => Ok(None),
+            launched => launched.map(Some),
         }
-        Ok(Some(Self {
+    }
+
+    /// Starts a tool's driver in a private directory with this `name`, together with the components that `add`
+    /// adds. It completes `settings`, which then lead a client to the driver.
+    ///
+    /// It ignores the environment, whose variables may describe a node on the same machine, with ports and cores
+    /// that are taken.
+    pub(crate) fn for_tool(
+        name: &str,
+        settings: &mut NodeSettings,
+        add: impl FnOnce(&mut NodeBuilder, &NodeSettings) -> Result<(), NodeError>,
+    ) -> Result<Self, NodeError> {
+        let private = PrivateDirectory::of_tool(name)?;
+        settings.process.threading_mode = ThreadingMode::Shared;
+        settings.driver.dir = Some(private.driver_dir());
+        settings.driver.counters_buffer_length = Bytes(1 << 20);
+        settings.driver.low_file_store_warning_threshold = Bytes(0);
+        Self::launch(settings, Some(private), add)
+    }
+
+    fn launch(
+        settings: &NodeSettings,
+        private: Option<PrivateDirectory>,
+        add: impl FnOnce(&mut NodeBuilder, &NodeSettings) -> Result<(), NodeError>,
+    ) -> Result<Self, NodeError> {
+        let mut builder = NodeBuilder::without_signals();
+        builder.add_driver(settings)?;
+        add(&mut builder, settings)?;
+        Ok(Self {
             running: Some(builder.run(&settings.process)?),
-            _private: private,
-        }))
+            private,
+        })
+    }
+
+    /// Stops the driver and the components beside it in order, and reports their errors.
+    pub(crate) fn stop(&mut self) -> Result<(), NodeError> {
+        self.running.take().map_or(Ok(()), Running::stop)
     }
 }
 
 impl Drop for OwnDriver {
     fn drop(&mut self) {
+        if matches!(self.private, Some(PrivateDirectory::OfTool(_))) {
+            return;
+        }
         // The driver first sends what its clients have offered. Only `stop` removes the driver's files.
-        if let Some(Err(error)) = self.running.take().map(Running::stop) {
+        if let Err(error) = self.stop() {
             tracing::warn!("{error}");
+        }
+    }
+}
+
+impl PrivateDirectory {
+    /// Creates a client's directory, and removes those of killed clients beside it.
+    fn of_client() -> Result<Self, NodeError> {
+        let made = temporary_directory(PREFIX, Path::new("/dev/shm"))
+            .or_else(|_| temporary_directory(PREFIX, &std::env::temp_dir()));
+        let made = made.map_err(|cause| NodeError::system("/dev/shm", cause))?;
+        remove_abandoned(made.path());
+        Ok(Self::OfClient(made))
+    }
+
+    /// Creates a tool's directory, which only its owner can enter. A container's `/dev/shm` is often
+    /// small, and its node needs the space, so that is only the second choice.
+    fn of_tool(name: &str) -> Result<Self, NodeError> {
+        let create_in = |parent: &Path| {
+            let path = parent.join(name);
+            let created = DirBuilder::new().mode(0o700).create(&path);
+            created.map(|()| Self::OfTool(path))
+        };
+        let parent = std::env::temp_dir();
+        create_in(&parent).or_else(|cause| {
+            create_in(Path::new("/dev/shm")).map_err(|_| NodeError::System {
+                what: format!("a temporary directory in {}", parent.display()),
+                cause,
+            })
+        })
+    }
+
+    fn driver_dir(&self) -> PathBuf {
+        match self {
+            Self::OfClient(directory) => directory.path().join(DRIVER),
+            Self::OfTool(path) => path.join(DRIVER),
+        }
+    }
+}
+
+impl Drop for PrivateDirectory {
+    fn drop(&mut self) {
+        // A `TempDir` deletes itself.
+        if let Self::OfTool(path) = self
+            && let Err(error) = fs::remove_dir_all(&*path)
+        {
+            tracing::warn!("{}: {error}", path.display());
         }
     }
 }

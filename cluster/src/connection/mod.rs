@@ -76,7 +76,8 @@ impl ClientDriver {
         if has_usable_driver(&context)? {
             check_driver_against_variables(&context.aeron_dir).map_err(failed)?;
         } else {
-            own = OwnDriver::start(&mut context.aeron_dir, false, |_| Ok(())).map_err(failed)?;
+            own =
+                OwnDriver::for_client(&mut context.aeron_dir, false, |_| Ok(())).map_err(failed)?;
         }
         Ok(Self { context, _own: own })
     }

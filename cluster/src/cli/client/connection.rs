@@ -65,7 +65,7 @@ impl Connection {
             has_driver(&context)?;
         } else if keys.is_some() || !is_running(&context)? {
             let is_shared = is_shared && keys.is_none();
-            driver = OwnDriver::start(&mut context.aeron_dir, is_shared, |settings| {
+            driver = OwnDriver::for_client(&mut context.aeron_dir, is_shared, |settings| {
                 keys.map_or(Ok(()), |keys| keys.encrypt(settings))
             })?;
             if is_shared && driver.is_some() {

@@ -17,7 +17,7 @@ use crate::{
         local::{LEADER, OperatorError},
         messages::Report,
     },
-    cli::private_driver::PrivateDriver,
+    cli::tool_client::ToolClient,
     consensus::protocol::Code,
     module::MemberRole,
     node::NodeError,
@@ -55,12 +55,12 @@ pub(super) struct Links {
     /// The freshness of the report that `members` comes from.
     freshness: Freshness,
     replies: Replies,
-    driver: PrivateDriver,
+    driver: ToolClient,
 }
 
 impl Links {
     pub(super) fn open(context: RemoteContext) -> Result<Self, NodeError> {
-        let driver = PrivateDriver::start(context.encryption.as_ref())?;
+        let driver = ToolClient::start(context.encryption.as_ref())?;
         for endpoint in &context.endpoints {
             channel_of(driver.aeron(), &context, endpoint)?;
         }

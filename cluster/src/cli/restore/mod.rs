@@ -29,8 +29,8 @@ use taranis_runtime::{
 };
 use taranis_transport::tools::{date, stat::grouped};
 
-use super::private_driver::PrivateDriver;
 use super::sync;
+use super::tool_client::ToolClient;
 use crate::{
     admin::{
         local::{
@@ -316,7 +316,7 @@ impl<'a> Restore<'a> {
         settings.archive.server.control_channel_enabled = false;
         settings.archive.server.replication_channel = "aeron:udp?endpoint=localhost:0".to_owned();
         let context = archive_client(&settings);
-        let mut driver = PrivateDriver::with_archive(settings)?;
+        let mut driver = ToolClient::with_archive(settings)?;
         let log = self.entries.iter().find(|it| it.kind == Kind::Term);
         let reason = Reason::AfterRestorePoint;
         let mut edit = || -> Result<(), ArchiveError> {
