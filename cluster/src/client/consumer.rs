@@ -232,7 +232,7 @@ impl Subscription {
         options: QueryOptions,
         now: Now,
     ) -> Result<usize, ClusterError> {
-        if self.renew_ns > Some(now.mono_ns) {
+        if self.renew_ns.is_some_and(|at_ns| now.mono_ns < at_ns) {
             return Ok(0);
         }
         self.waiting_ns.get_or_insert(now.mono_ns);

@@ -115,7 +115,8 @@ impl Opener {
 
     /// Returns whether the next attempt may begin.
     fn is_due(&mut self, now: Now) -> bool {
-        self.connect.get().is_none() && self.pause_until_ns <= Some(now.mono_ns)
+        let is_paused = self.pause_until_ns.is_some_and(|it| now.mono_ns < it);
+        self.connect.get().is_none() && !is_paused
     }
 
     fn begin(&mut self, connect: Connect, now: Now) {

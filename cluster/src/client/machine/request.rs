@@ -126,8 +126,9 @@ impl Request {
             (Stage::ToSend, _) => session.window().is_none(),
             // Images are read in any order, so the old leader's response may still be unread.
             (Stage::Sent, Tracking::Unnumbered(_)) => {
+                let reads_first = self.reads_first_until_ns.is_some_and(|it| now.mono_ns < it);
                 self.term != term
-                    && (polled == 0 || self.reads_first_until_ns <= Some(now.mono_ns))
+                    && (polled == 0 || !reads_first)
                     && session.numbering.as_ref().is_none_or(|it| it.is_ready())
             }
             _ => false,

@@ -50,7 +50,8 @@ impl Lane {
     #[inline]
     pub(super) fn take_answered(&mut self, id: i64) -> Option<Open> {
         let (_, query) = self.sent.remove(self.index_of(id)?)?;
-        (self.answered_id, self.has_progress) = (self.answered_id.max(Some(id)), true);
+        let highest = self.answered_id.map_or(id, |it| it.max(id));
+        (self.answered_id, self.has_progress) = (Some(highest), true);
         Some(query)
     }
 

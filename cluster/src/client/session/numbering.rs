@@ -468,8 +468,9 @@ pub(super) fn send_receipt(session: &mut ClusterSession, is_last: bool, now: Now
 #[cold]
 fn ask(session: &mut ClusterSession, now: Now) {
     let (term, id) = (session.leadership_term_id(), session.cluster_session_id());
-    let is_due =
-        |it: &&mut Numbering| it.ask_again_ns <= Some(now.mono_ns) && it.check_final().is_ok();
+    let is_due = |it: &&mut Numbering| {
+        it.ask_again_ns.is_none_or(|at_ns| now.mono_ns >= at_ns) && it.check_final().is_ok()
+    };
     let Some(numbering) = session.numbering.as_deref_mut().filter(is_due) else {
         return;
     };
@@ -522,7 +523,7 @@ pub(super) fn delay_offer(session: &mut ClusterSession, offer: &[u8], now: Now) 
             && session.packing.waiting.has_room(offer.len(), payload_max)
             && matches!(session.link, Link::Connected)
             && first_number(session).is_some()
-            && ingress.available_window() > Some(0)
+            && ingress.available_window().is_some_and(|it| it > 0)
     };
     if !session.packing.awaits_poll() && !may_begin() {
         return None;

@@ -33,7 +33,7 @@ impl Packing {
     pub(super) fn on_polled(&mut self, had_filled: Option<usize>, queue: &Unconfirmed, now: Now) {
         let since_ns = std::mem::replace(&mut self.polled_ns, now.mono_ns);
         let is_frequent = now.mono_ns.saturating_sub(since_ns) <= BUSY_INTERVAL_NS;
-        self.is_busy =
-            had_filled >= Some(BUSY_OFFERS) || is_frequent && queue.sent() >= BUSY_OFFERS;
+        self.is_busy = had_filled.is_some_and(|it| it >= BUSY_OFFERS)
+            || is_frequent && queue.sent() >= BUSY_OFFERS;
     }
 }

@@ -64,8 +64,11 @@ impl Transfer {
     /// Shortens the deadline for the old leader's final notice, now that a new leader has appeared.
     /// Returns whether the notice is still awaited.
     pub(super) fn still_awaits_final_notice(&mut self, now_ns: i64) -> bool {
-        let latest_ns = now_ns.saturating_add(FINAL_NOTICE_TIMEOUT_NS);
-        self.awaited_until_ns = self.awaited_until_ns.min(Some(latest_ns));
-        self.awaited_until_ns > Some(now_ns)
+        let Some(until_ns) = &mut self.awaited_until_ns else {
+            // No transfer has been announced, or its final notice has arrived.
+            return false;
+        };
+        *until_ns = (*until_ns).min(now_ns.saturating_add(FINAL_NOTICE_TIMEOUT_NS));
+        now_ns < *until_ns
     }
 }

@@ -249,7 +249,9 @@ impl Window {
     pub(crate) fn due_receipt(&self, is_last: bool, now_ns: i64) -> Option<i64> {
         let is_due = match is_last {
             true => self.unreceipted > 0,
-            false => self.unreceipted >= RECEIPT_LENGTH && Some(now_ns) >= self.receipt_ns,
+            false => {
+                self.unreceipted >= RECEIPT_LENGTH && self.receipt_ns.is_none_or(|it| now_ns >= it)
+            }
         };
         is_due.then(|| self.received())?
     }
@@ -261,8 +263,9 @@ impl Window {
 
     #[inline]
     fn has_sent(&self, number: i64, queue: &Unconfirmed) -> bool {
+        // Nothing is sent before the cluster has reported a count.
         let last = self.committed.map(|it| it + queue.sent() as i64);
-        number > 0 && Some(number) <= last
+        number > 0 && last.is_some_and(|last| number <= last)
     }
 
     #[inline]
