@@ -1,10 +1,9 @@
 //! Admin requests, such as a snapshot request, which a client sends to the cluster itself rather
 //! than to a service (08 §4.5).
 
-use taranis_runtime::{clock::Now, sbe::Message as _};
-use taranis_transport::client::Refused;
+use std::collections::VecDeque;
 
-use super::session::ClusterSession;
+use super::session::SessionInfo;
 use crate::consensus::codecs::{
     AdminRequestType, AdminResponseCode, egress, ingress::AdminRequest, query::PROBE,
 };
@@ -36,68 +35,51 @@ impl AdminResponse {
             message: response.message.to_owned(),
         }
     }
+
+    /// Returns the leadership term of the probe that this responds to, if it is the response to one.
+    pub(super) fn probed_term(&self) -> Option<i64> {
+        let term = self.correlation_id.wrapping_sub(FIRST_PROBE_ID);
+        (0..PROBE_IDS).contains(&term).then_some(term)
+    }
 }
 
-impl ClusterSession {
-    /// Asks the cluster to take a snapshot. The cluster's `AuthorisationService` must allow the
-    /// request.
-    ///
-    /// A later [`Self::poll`] receives the response and queues it for
-    /// [`Self::take_admin_response`]. The response may be lost if the leader changes first.
-    ///
-    /// # Errors
-    /// Returns `Refused` if the request was not sent. The refusal is temporary during back pressure
-    /// or a leader change, and permanent if the session is closed.
-    pub fn send_admin_request_to_take_a_snapshot(
-        &mut self,
-        correlation_id: i64,
-        now: Now,
-    ) -> Result<i64, Refused> {
-        let request = AdminRequest {
-            leadership_term_id: self.leadership_term_id(),
-            cluster_session_id: self.cluster_session_id(),
-            correlation_id,
-            request_type: Some(AdminRequestType::Snapshot),
-            payload: &[],
-        };
-        let position = self.send(&[&request.to_vec()], now)?;
-        self.offered += 1;
-        Ok(position)
-    }
+/// The responses that the application has yet to take.
+#[derive(Debug, Default)]
+pub(super) struct AdminResponses(VecDeque<AdminResponse>);
 
-    /// Removes and returns the oldest queued admin response. Only the latest 64 are kept.
-    pub fn take_admin_response(&mut self) -> Option<AdminResponse> {
-        self.admin_responses.pop_front()
-    }
-
-    /// Sends the leader the request to which only Aeron responds, and returns whether it was sent. Such a
-    /// leader ignores queries and bindings.
-    #[cold]
-    pub(super) fn probe(&mut self, now: Now) -> bool {
-        let request = AdminRequest {
-            leadership_term_id: self.leadership_term_id(),
-            cluster_session_id: self.cluster_session_id(),
-            correlation_id: FIRST_PROBE_ID.wrapping_add(self.leadership_term_id()),
-            request_type: None,
-            payload: PROBE,
-        };
-        self.send_control(&request, now).is_ok()
-    }
-
-    /// Queues a response for the application, unless it is that to a probe.
-    pub(super) fn keep_admin_response(&mut self, response: AdminResponse) {
-        let probed_term = response.correlation_id.wrapping_sub(FIRST_PROBE_ID);
-        if (0..PROBE_IDS).contains(&probed_term) {
-            self.queries.on_aeron_leader(probed_term);
-            let is_current = probed_term == self.leadership_term_id();
-            if let Some(numbering) = self.numbering.as_mut().filter(|_| is_current) {
-                numbering.waive();
-            }
-            return;
+impl AdminResponses {
+    pub(super) fn push(&mut self, response: AdminResponse) {
+        if self.0.len() == RESPONSES_MAX {
+            self.0.pop_front();
         }
-        if self.admin_responses.len() == RESPONSES_MAX {
-            self.admin_responses.pop_front();
-        }
-        self.admin_responses.push_back(response);
+        self.0.push_back(response);
+    }
+
+    pub(super) fn take(&mut self) -> Option<AdminResponse> {
+        self.0.pop_front()
+    }
+}
+
+pub(super) const fn snapshot_request(
+    session: &SessionInfo,
+    correlation_id: i64,
+) -> AdminRequest<'static> {
+    AdminRequest {
+        leadership_term_id: session.leadership_term_id,
+        cluster_session_id: session.cluster_session_id,
+        correlation_id,
+        request_type: Some(AdminRequestType::Snapshot),
+        payload: &[],
+    }
+}
+
+/// Returns the request to which only an Aeron leader responds.
+pub(super) const fn probe_request(session: &SessionInfo) -> AdminRequest<'static> {
+    AdminRequest {
+        leadership_term_id: session.leadership_term_id,
+        cluster_session_id: session.cluster_session_id,
+        correlation_id: FIRST_PROBE_ID.wrapping_add(session.leadership_term_id),
+        request_type: None,
+        payload: PROBE,
     }
 }

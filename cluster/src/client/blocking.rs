@@ -189,7 +189,7 @@ impl BlockingClient {
             self.replace_closed_client(now)?;
             let (session_id, offered) = self
                 .session()
-                .map_or((-1, 0), |it| (it.cluster_session_id(), it.offered));
+                .map_or((-1, 0), |it| (it.cluster_session_id(), it.offered()));
             let keep = |event: ClientEvent<'_>| self.backlog.keep_all(event, session_id, offered);
             let work = self.inner.work(self.client.aeron(), now, &mut None, keep)?;
             if self.inner.advance_query(now)? {
@@ -310,7 +310,7 @@ impl BlockingClient {
             self.replace_closed_client(now)?;
             let (session_id, offered) = self
                 .session()
-                .map_or((-1, 0), |it| (it.cluster_session_id(), it.offered));
+                .map_or((-1, 0), |it| (it.cluster_session_id(), it.offered()));
             let keep = |event: ClientEvent<'_>| self.backlog.keep(event, session_id, offered);
             let worked = self
                 .inner

@@ -10,7 +10,7 @@ use super::{
     event::{ClientEvent, EventRelay},
     machine::{Machine, Matcher},
     queries::{Querier, QueryAnswer, QueryOptions},
-    session::ClusterSession,
+    session::{ClusterSession, windowed::Windowed},
     shutdown::{Drain, ShutdownHold},
     waiting::Waiter,
 };
@@ -149,8 +149,8 @@ impl ClusterClient {
     /// Returns how many offers of a client with a window are committed, including those of the
     /// processes that it has resumed. It is `None` until the cluster has accepted the client.
     pub fn committed(&self) -> Option<u64> {
-        let window = self.machine.numbering()?.window.as_ref()?;
-        window.committed().map(i64::cast_unsigned)
+        let windowed = self.machine.delivery().windowed()?;
+        windowed.committed().map(i64::cast_unsigned)
     }
 
     /// Returns the id for [`Self::resume`], once [`Self::committed`] is known. Store it before the
@@ -158,10 +158,7 @@ impl ClusterClient {
     ///
     /// The cluster forgets a client at its [close](Self::close) unless this has returned its id.
     pub fn caller_id(&self) -> Option<CallerId> {
-        let numbering = self.machine.numbering()?;
-        let id = self.committed().and_then(|_| numbering.caller.id())?;
-        numbering.window.as_ref()?.is_id_read.get_or_init(|| ());
-        Some(id)
+        self.machine.delivery().windowed()?.read_caller_id()
     }
 
     /// Returns the current session, or `None` while the client is connecting.
@@ -179,7 +176,7 @@ impl ClusterClient {
         self.machine.check_open().map_err(|_| Refused::Closed)?;
         let session = self.session().ok_or(Refused::NotConnected)?;
         let (offered, term) = (session.offer(message, now), session.leadership_term_id());
-        if offered.is_err() && !session.unconfirmed.is_full() {
+        if offered.is_err() && !session.delivery().windowed().is_some_and(Windowed::is_full) {
             self.waiter.on_refused_offer();
         }
         if offered.is_ok() {
@@ -346,8 +343,8 @@ impl ClusterClient {
         if let Some(reconnection) = self.machine.take_reconnection() {
             handler(ClientEvent::Reconnected(&reconnection));
         }
-        let mut window = self.machine.latest_session().and_then(|it| it.window());
-        while let Some(lost) = window.as_mut().and_then(|it| it.take_lost()) {
+        let mut windowed = self.machine.delivery_mut().windowed_mut();
+        while let Some(lost) = windowed.as_mut().and_then(|it| it.take_lost_responses()) {
             let [first, last] = [*lost.start(), *lost.end()].map(i64::cast_unsigned);
             handler(ClientEvent::ResponsesLost { first, last });
         }

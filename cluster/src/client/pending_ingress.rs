@@ -52,7 +52,8 @@ impl PendingIngress {
     pub(super) fn advance(
         &mut self,
         aeron: &Aeron,
-        (context, endpoints): (&ClusterContext, &Endpoints),
+        context: &ClusterContext,
+        endpoints: &Endpoints,
     ) -> Result<(), ClusterError> {
         let State::Adding(request) = &mut self.state else {
             return Ok(());

@@ -7,7 +7,7 @@ use taranis_transport::log::{Action, Fragment};
 use super::{
     admin::AdminResponse,
     egress::Egress,
-    session::{SessionInfo, numbering::Numbering, unconfirmed::Unconfirmed},
+    session::{SessionInfo, delivery::Delivery, numbering::Numbering, windowed::Windowed},
     typed::replies::Replies,
 };
 use crate::consensus::codecs::{
@@ -82,7 +82,7 @@ impl PollOutcome {
         &mut self,
         message: &Fragment<'_>,
         known: &SessionInfo,
-        numbering: Option<(&mut Numbering, &mut Unconfirmed)>,
+        delivery: &mut Delivery,
         replies: Option<&mut Replies>,
         handler: &mut impl FnMut(Origin, Egress<'_>),
     ) -> Action {
@@ -95,8 +95,10 @@ impl PollOutcome {
         let decoded = match SessionMessage::decode_usual(message.payload) {
             Some(usual) => Ok(EgressMessage::SessionMessage(usual)),
             None if Pack::is_pack(message.payload) => {
-                let taken = numbering.map(|it| on_pack(message, known, it, replies, handler));
-                self.malformed = taken.and_then(Result::err).or(self.malformed);
+                if !delivery.is_plain() {
+                    let taken = on_pack(message, known, delivery, replies, handler);
+                    self.malformed = taken.err().or(self.malformed);
+                }
                 return Action::Continue;
             }
             None => EgressMessage::decode(message.payload),
@@ -126,21 +128,21 @@ impl PollOutcome {
                 }
             }
             Ok(EgressMessage::Unknown(_)) => {
-                if let Some((numbering, queue)) = numbering {
-                    let taken = numbering.on_message(message.payload, known, queue, replies);
-                    self.malformed = taken.err().or(self.malformed);
-                    self.has_lost = numbering.has_lost_responses();
-                }
+                let taken = delivery.on_message(message.payload, known, replies);
+                self.malformed = taken.err().or(self.malformed);
+                self.has_lost = delivery
+                    .windowed_mut()
+                    .is_some_and(Windowed::has_lost_responses);
             }
             // An exactly-once session reports its new leader once it knows what was lost.
-            Ok(egress @ EgressMessage::NewLeaderEvent(_)) if numbering.is_some() => {
-                dispatch(&egress, (known, image_id), self, &mut |_, _| {});
+            Ok(egress @ EgressMessage::NewLeaderEvent(_)) if !delivery.is_plain() => {
+                dispatch(&egress, known, image_id, self, &mut |_, _| {});
             }
             Ok(egress) => {
                 let mine = known.cluster_session_id;
                 let tag = ResponseTag::decode(message.header.reserved_value);
                 let count = Some(tag.count).filter(|it| *it > 0);
-                let caller = numbering.as_ref().map(|(it, _)| &it.caller);
+                let caller = delivery.numbering().map(Numbering::caller);
                 let is_before_request = caller.zip(count).map(|(it, n)| it.is_before_request(n));
                 let reply = match &egress {
                     EgressMessage::SessionMessage(it) if it.header.cluster_session_id == mine => {
@@ -157,17 +159,18 @@ impl PollOutcome {
                     }
                     _ => None,
                 };
-                if let Some(((term, stamp, reply), (numbering, queue))) = reply.zip(numbering) {
-                    if !numbering.on_reply((term, tag), reply, queue) {
+                if let Some((term, stamp, reply)) = reply {
+                    if !delivery.on_reply(term, tag, reply) {
                         return Action::Continue;
                     }
-                    if let Some(replies) = replies.filter(|_| numbering.window.is_some()) {
+                    if let Some(replies) = replies.filter(|_| delivery.has_window()) {
                         replies.push(tag.count, stamp, reply);
                     }
                 }
                 dispatch(
                     &egress,
-                    (known, image_id),
+                    known,
+                    image_id,
                     self,
                     &mut |leadership_term_id, it| {
                         handler(
@@ -191,7 +194,7 @@ impl PollOutcome {
 fn on_pack(
     message: &Fragment<'_>,
     known: &SessionInfo,
-    (numbering, queue): (&mut Numbering, &mut Unconfirmed),
+    delivery: &mut Delivery,
     mut replies: Option<&mut Replies>,
     handler: &mut impl FnMut(Origin, Egress<'_>),
 ) -> Result<(), Malformed> {
@@ -216,7 +219,7 @@ fn on_pack(
             continue;
         };
         tag.count = tag.count.wrapping_add((*step).into());
-        if numbering.on_reply((term, tag), Ok(payload), queue) {
+        if delivery.on_reply(term, tag, Ok(payload)) {
             if let Some(replies) = &mut replies {
                 replies.push(tag.count, timestamp, Ok(payload));
             }
@@ -234,7 +237,8 @@ fn on_pack(
 /// earlier term, because the images of different leaders are read in any order.
 fn dispatch(
     decoded: &EgressMessage<'_>,
-    (known, image_id): (&SessionInfo, i32),
+    known: &SessionInfo,
+    image_id: i32,
     poll_outcome: &mut PollOutcome,
     handler: &mut impl FnMut(i64, Egress<'_>),
 ) {

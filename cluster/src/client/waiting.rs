@@ -96,7 +96,11 @@ impl ClusterClient {
         let (is_armed, is_invoked) = (self.waiter.arm(aeron, now), self.waiter.is_invoked);
         if let Some(session) = self.session() {
             QueryState::flush(session, now);
-            if session.packing.awaits_poll() {
+            if session
+                .delivery()
+                .windowed()
+                .is_some_and(|it| it.awaits_poll())
+            {
                 return Duration::ZERO;
             }
         }

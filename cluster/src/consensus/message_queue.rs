@@ -72,13 +72,6 @@ impl MessageQueue {
         &self.bytes.make_contiguous()[offset..offset + length]
     }
 
-    /// Removes the newest message.
-    #[inline]
-    pub(crate) fn remove_last(&mut self) {
-        let length = self.messages.pop_back().map_or(0, |it| it.0);
-        self.bytes.truncate(self.bytes.len() - length);
-    }
-
     /// Removes up to `count` of the oldest messages.
     #[inline]
     pub(crate) fn remove(&mut self, count: usize) {

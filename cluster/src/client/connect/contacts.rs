@@ -106,7 +106,8 @@ impl Contacts {
     pub(crate) fn advance(
         &mut self,
         aeron: &Aeron,
-        (context, endpoints): (&ClusterContext, &Endpoints),
+        context: &ClusterContext,
+        endpoints: &Endpoints,
     ) -> Result<(), ClusterError> {
         let usable = self.sought.iter().filter(|it| !it.ingress.is_refused());
         let mut left = usable.count() + self.contacted.len();
@@ -121,7 +122,7 @@ impl Contacts {
                 endpoints
             };
             sought.has_credentials = self.has_credentials;
-            match sought.advance(aeron, (context, endpoints)) {
+            match sought.advance(aeron, context, endpoints) {
                 Err(error) if sought.is_refused() && left > 1 => {
                     left -= 1;
                     let member = sought.member_id;

@@ -129,7 +129,7 @@ impl Connect {
         identity: Option<Identity>,
         now: Now,
     ) -> Result<Self, ClusterError> {
-        Self::with_learned(context, (&Endpoints::default(), identity), now)
+        Self::with_learned(context, &Endpoints::default(), identity, now)
     }
 
     /// Like `new`, but also tries the endpoints that an earlier session has learned. If a member's
@@ -137,7 +137,8 @@ impl Connect {
     /// cluster with that session's `identity` may open this one.
     pub(super) fn with_learned(
         context: ClusterContext,
-        (learned, identity): (&Endpoints, Option<Identity>),
+        learned: &Endpoints,
+        identity: Option<Identity>,
         now: Now,
     ) -> Result<Self, ClusterError> {
         let configured = Endpoints::parse(&context.ingress_endpoints)?;
@@ -217,13 +218,18 @@ impl Connect {
                 if let Some(opened) = self.ask(aeron, &mut egress, now)?
                     && let Some(ingress) = self.contacts.take(opened.leader_member_id)
                 {
-                    let settings = (self.context.clone(), self.endpoints.clone());
-                    let both = (ingress, *egress);
-                    let mut session = ClusterSession::new(aeron.clone(), settings, both, opened);
-                    std::mem::swap(&mut session.affiliation, &mut self.affiliation);
+                    let (context, endpoints) = (self.context.clone(), self.endpoints.clone());
+                    let mut session = ClusterSession::new(
+                        aeron.clone(),
+                        context,
+                        endpoints,
+                        ingress,
+                        *egress,
+                        opened,
+                    );
                     let repeated = self.correlation_id.filter(|_| self.unanswered > 1);
-                    session.spares = repeated.map(Spares::of_request);
-                    *session.credentials.get() = self.credentials.take();
+                    session.on_opened(&mut self.affiliation, repeated.map(Spares::of_request));
+                    session.keep_credentials(self.credentials.take());
                     return Ok(Some(session));
                 }
                 Step::Asking(egress)
@@ -310,7 +316,7 @@ impl Connect {
             self.contacts.has_credentials =
                 self.credentials.is_some() || !self.context.credentials.as_bytes().is_empty();
             self.contacts
-                .advance(aeron, (&self.context, &self.endpoints))?;
+                .advance(aeron, &self.context, &self.endpoints)?;
         }
         if self.contacts.needs_request()
             && let Some(response_channel) = self.response_channel(egress)

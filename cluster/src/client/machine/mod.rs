@@ -24,7 +24,7 @@ use super::{
     egress::Egress,
     error::ClusterError,
     event::Reconnection,
-    session::{ClusterSession, numbering::Numbering, unconfirmed::Unconfirmed},
+    session::{ClusterSession, delivery::Delivery},
     typed::replies::Replies,
 };
 use crate::{
@@ -41,9 +41,8 @@ pub(super) struct Machine {
     session: Option<Box<ClusterSession>>,
     /// The number of sessions that this machine has opened.
     session_count: u64,
-    /// The state of an exactly-once client and the queue, until the first session takes them.
-    numbering: Option<Box<Numbering>>,
-    unconfirmed: Unconfirmed,
+    /// The mode and a typed client's queue, until the first session takes them.
+    delivery: Delivery,
     replies: Option<Box<Replies>>,
     opener: Opener,
     reports: Reports,
@@ -62,8 +61,7 @@ impl Machine {
             reconnects: true,
             session: None,
             session_count: 0,
-            numbering: None,
-            unconfirmed: Unconfirmed::default(),
+            delivery: Delivery::default(),
             replies: None,
             opener: Opener::default(),
             reports: Reports::default(),
@@ -95,27 +93,26 @@ impl Machine {
     }
 
     pub(super) fn set_exactly_once(&mut self) {
-        self.start_numbering().require();
+        self.start_numbering();
+        if let Some(numbering) = self.delivery_mut().numbering_mut() {
+            numbering.require();
+        }
     }
 
     /// Has the client's messages numbered from now on, under every leader that counts them.
-    fn start_numbering(&mut self) -> &mut Numbering {
-        let (numbering, offered) = match self.session.as_deref_mut() {
-            Some(session) => (&mut session.numbering, session.offered),
-            None => (&mut self.numbering, 0),
-        };
-        numbering.get_or_insert_with(|| Box::new(Numbering::optional(offered > 0)))
+    fn start_numbering(&mut self) {
+        let has_offered = self.session.as_ref().is_some_and(|it| it.offered() > 0);
+        self.delivery_mut().start_numbering(has_offered);
     }
 
     /// Starts again as a client with a window, which itself sends again what a transfer has lost.
     pub(super) fn set_window(&mut self, capacity: usize, caller: Option<CallerId>) {
-        let numbering = Some(Box::new(Numbering::with_window(caller)));
-        let unconfirmed = Unconfirmed::with_window(capacity);
+        let delivery = Delivery::with_window(capacity, caller);
         if let Some(old) = self.session.as_deref_mut()
-            && old.window().is_some()
+            && old.delivery().has_window()
         {
             // The next session takes over the cluster's identity and endpoints.
-            (old.numbering, old.unconfirmed) = (numbering, unconfirmed);
+            *old.delivery_mut() = delivery;
             // The time would only set deadlines, which end with the session.
             old.send_close(Now {
                 mono_ns: 0,
@@ -123,7 +120,7 @@ impl Machine {
             });
             old.end("the client begins again as a new caller");
         } else {
-            (self.session, self.numbering, self.unconfirmed) = (None, numbering, unconfirmed);
+            (self.session, self.delivery) = (None, delivery);
         }
     }
 
@@ -156,8 +153,7 @@ impl Machine {
             self.start_numbering();
         }
         let deadline_ns = now.mono_ns.saturating_add(self.context.request_timeout.0);
-        let queue = self.session.as_mut().map(|it| &mut it.unconfirmed);
-        queue.unwrap_or(&mut self.unconfirmed).set_request(request);
+        self.delivery_mut().set_request(request);
         self.request.begin(request.len(), deadline_ns);
     }
 
@@ -181,7 +177,7 @@ impl Machine {
 
     /// Returns whether the response has arrived. A response or an error ends the request.
     pub(super) fn conclude(&mut self, now: Now) -> Result<bool, ClusterError> {
-        if self.request.is_pending() && self.numbering().is_some_and(|it| it.window.is_some()) {
+        if self.request.is_pending() && self.delivery().has_window() {
             self.abandon();
             return Err(ClusterError::ExactlyOnceUnavailable {
                 why: "a client with a window sends only offers and queries",
@@ -193,7 +189,7 @@ impl Machine {
                 .session
                 .as_ref()
                 .filter(|it| it.close_reason().is_none());
-            let explained = open.and_then(|it| it.numbering.as_ref()?.explain_timeout());
+            let explained = open.and_then(|it| it.delivery().numbering()?.explain_timeout());
             let timeout = self.context.request_timeout;
             explained.unwrap_or(ClusterError::Unanswered { timeout })
         })
@@ -234,24 +230,29 @@ impl Machine {
         &self.context
     }
 
-    /// Returns the state of an exactly-once client.
+    /// Returns the mode in which the client sends its messages.
     #[inline]
-    pub(super) fn numbering(&self) -> Option<&Numbering> {
-        let current = self.session.as_ref().map(|it| &it.numbering);
-        current.unwrap_or(&self.numbering).as_deref()
+    pub(super) fn delivery(&self) -> &Delivery {
+        let current = self.session.as_deref().map(ClusterSession::delivery);
+        current.unwrap_or(&self.delivery)
     }
 
     #[inline]
-    pub(super) fn numbering_mut(&mut self) -> Option<&mut Numbering> {
-        let current = self.session.as_mut().map(|it| &mut it.numbering);
-        current.unwrap_or(&mut self.numbering).as_deref_mut()
+    pub(super) fn delivery_mut(&mut self) -> &mut Delivery {
+        let current = self
+            .session
+            .as_deref_mut()
+            .map(ClusterSession::delivery_mut);
+        current.unwrap_or(&mut self.delivery)
     }
 
     /// Returns the queue of a typed client, which the first call creates.
     #[inline]
     pub(super) fn replies(&mut self) -> &mut Replies {
-        let current = self.session.as_mut().map(|it| &mut it.replies);
-        current.unwrap_or(&mut self.replies).get_or_insert_default()
+        match &mut self.session {
+            Some(session) => session.replies(),
+            None => self.replies.get_or_insert_default(),
+        }
     }
 
     /// Returns the egress channel of later sessions.
@@ -262,7 +263,7 @@ impl Machine {
     /// Fails if the client has ended, or if its session has and no other is to replace it.
     #[inline]
     pub(super) fn check_open(&self) -> Result<(), ClusterError> {
-        self.numbering().map_or(Ok(()), Numbering::check_final)?;
+        self.delivery().check_final()?;
         let only = self.session.as_ref().filter(|_| !self.reconnects);
         let why = only.and_then(|it| it.close_reason());
         why.map_or(Ok(()), |why| Err(ClusterError::Closed { why }))
@@ -290,21 +291,21 @@ impl Machine {
                 why: "it has not been opened yet",
             });
         };
-        let numbering = session.numbering.as_deref_mut();
+        let numbering = session.delivery_mut().numbering_mut();
         let was_unbound = numbering.is_some_and(|it| self.request.before_poll(it));
         let polled = session.poll_with_origins(now, |origin, egress| {
             self.reports.on_egress(egress);
             self.request.on_egress(origin, egress, matcher, now);
             handler(egress);
         });
-        if std::mem::take(&mut session.has_term_repeated) {
+        if session.take_term_repeated() {
             self.request.forget_leader();
         }
         let polled = polled?;
-        if let Some(numbering) = &mut session.numbering {
+        if let Some(numbering) = session.delivery_mut().numbering_mut() {
             self.request.after_poll(numbering, matcher);
             if numbering.is_ready() {
-                self.reports.settle(numbering.may_have_lost());
+                self.reports.settle(session.may_have_lost());
                 // Nothing may be sent before the application has seen the events of a new binding.
                 if was_unbound {
                     return Ok(polled);
@@ -330,7 +331,7 @@ impl Machine {
         now: Now,
     ) -> Result<usize, ClusterError> {
         let has_had_session = self.session.is_some();
-        let is_numbered = has_had_session && self.numbering().is_some();
+        let is_numbered = has_had_session && !self.delivery().is_plain();
         let error = match error {
             ClusterError::Closed { why } if self.reconnects || !has_had_session => {
                 match self.connect(aeron, why, now) {
@@ -362,19 +363,16 @@ impl Machine {
         let Some(mut session) = self.opener.poll(aeron, &self.context, old, now)? else {
             return Ok(0);
         };
-        session.numbering = self.numbering.take();
-        session.unconfirmed = std::mem::take(&mut self.unconfirmed);
-        session.replies = self.replies.take();
-        if let Some(old) = self.session.take() {
+        if let Some(mut old) = self.session.take() {
             let resends_request = self.request.on_session_lost();
             self.reports
                 .on_replaced(&old, &session, why, resends_request);
-            (session.numbering, session.unconfirmed) = (old.numbering, old.unconfirmed);
-            session.replies = old.replies;
-            match &mut session.numbering {
-                Some(numbering) => numbering.unbind(None),
-                None => self.reports.settle(true),
+            session.succeed(&mut old);
+            if session.delivery().is_plain() {
+                self.reports.settle(true);
             }
+        } else {
+            session.begin_with(std::mem::take(&mut self.delivery), self.replies.take());
         }
         (self.session, self.keep_alive_ns) = (Some(Box::new(session)), 0);
         self.session_count += 1;

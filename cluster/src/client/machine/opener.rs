@@ -80,11 +80,11 @@ impl Opener {
     ) -> Result<Option<ClusterSession>, ClusterError> {
         if self.is_due(now) && !aeron.is_closed() {
             let none = Endpoints::default();
-            let learned = old.as_ref().map_or(&none, |it| &it.endpoints);
+            let learned = old.as_ref().map_or(&none, |it| it.endpoints());
             let identity = old.as_ref().and_then(|it| it.cluster_identity());
-            let mut connect = Connect::with_learned(context.clone(), (learned, identity), now)?;
+            let mut connect = Connect::with_learned(context.clone(), learned, identity, now)?;
             let given = self.credentials.get().as_ref().map(Credentials::supplier);
-            connect.credentials = given.or_else(|| old.as_mut()?.credentials.get().take());
+            connect.credentials = given.or_else(|| old.as_mut()?.take_credentials());
             self.begin(connect, now);
         }
         let attempt = self.connect.get();
@@ -104,7 +104,7 @@ impl Opener {
         self.pause_until_ns = Some(now.mono_ns.saturating_add(PAUSE_NS));
         let is_absent = old.is_some() && error.is_unknown_host();
         if let Some(old) = old {
-            *old.credentials.get() = credentials;
+            old.keep_credentials(credentials);
         }
         if !is_absent && !may_pass(&error) {
             return Err(error);

@@ -41,7 +41,7 @@ impl Reports {
             resends_request,
         });
         report.new_session_id = new.cluster_session_id();
-        report.offered += old.offered;
+        report.offered += old.offered();
     }
 
     /// Completes the report on a lost session, if there is one.

@@ -29,7 +29,7 @@ use crate::{
 /// order.
 pub(crate) type Matcher<'m> = Option<&'m mut dyn FnMut(&[u8]) -> bool>;
 
-/// One request at a time. Its bytes are in the session's queue.
+/// One request at a time. The session's `Delivery` keeps its bytes.
 #[derive(Debug, Default)]
 pub(super) struct Request {
     length: usize,
@@ -115,7 +115,7 @@ impl Request {
         polled: usize,
         now: Now,
     ) -> Result<bool, ClusterError> {
-        if let Some(pending) = session.answers_pending.take()
+        if let Some(pending) = session.take_answers_pending()
             && pending.leadership_term_id == self.term
             && matches!(self.tracking, Tracking::Unnumbered(end) if end <= pending.ingress_position)
         {
@@ -123,13 +123,16 @@ impl Request {
         }
         let term = session.leadership_term_id();
         let is_due = match (&self.stage, self.tracking) {
-            (Stage::ToSend, _) => session.window().is_none(),
+            (Stage::ToSend, _) => !session.delivery().has_window(),
             // Images are read in any order, so the old leader's response may still be unread.
             (Stage::Sent, Tracking::Unnumbered(_)) => {
                 let reads_first = self.reads_first_until_ns.is_some_and(|it| now.mono_ns < it);
                 self.term != term
                     && (polled == 0 || !reads_first)
-                    && session.numbering.as_ref().is_none_or(|it| it.is_ready())
+                    && session
+                        .delivery()
+                        .numbering()
+                        .is_none_or(Numbering::is_ready)
             }
             _ => false,
         };
@@ -142,7 +145,7 @@ impl Request {
         }
         match session.send_request(now) {
             Ok(position) => {
-                self.tracking = match &session.numbering {
+                self.tracking = match session.delivery().numbering() {
                     Some(numbering) if !numbering.is_waived() => Tracking::Numbered,
                     _ => Tracking::Unnumbered(position),
                 };
@@ -194,9 +197,7 @@ impl Request {
     #[inline]
     pub(super) fn before_poll(&self, numbering: &mut Numbering) -> bool {
         if self.stage != Stage::Sent {
-            numbering.caller.abandon_request();
-            numbering.fate = None;
-            numbering.repeated.clear();
+            numbering.abandon_request();
         }
         !numbering.is_ready()
     }
@@ -204,7 +205,7 @@ impl Request {
     /// Applies what a poll of an exactly-once session has revealed about the request.
     #[inline]
     pub(super) fn after_poll(&mut self, numbering: &mut Numbering, matcher: &mut Matcher<'_>) {
-        for (kind, answer) in numbering.repeated.drain(..) {
+        for (kind, answer) in numbering.take_repeated() {
             self.stage = match kind {
                 _ if self.stage != Stage::Sent => break,
                 AnswerKind::Message if matcher.as_mut().is_some_and(|it| !it(&answer)) => continue,
@@ -218,7 +219,7 @@ impl Request {
                 AnswerKind::End => Stage::AppliedUnanswered,
             };
         }
-        match (numbering.fate.take(), &self.stage) {
+        match (numbering.take_fate(), &self.stage) {
             (Some(Fate::NotApplied), Stage::Sent) => self.stage = Stage::ToSend,
             (Some(Fate::AnswerLost), Stage::Sent) => self.stage = Stage::AppliedUnanswered,
             (Some(Fate::Unknown), Stage::Sent) if numbering.is_waived() => {
@@ -226,7 +227,7 @@ impl Request {
             }
             (Some(Fate::Unknown), Stage::Sent) => self.stage = Stage::Expired,
             (_, Stage::Answered | Stage::Unanswerable(_) | Stage::AppliedUnanswered) => {
-                numbering.caller.on_answer();
+                numbering.on_answer();
             }
             _ => {}
         }

@@ -63,7 +63,8 @@ impl Link {
     pub(super) fn offer(
         &mut self,
         session: &mut ClusterSession,
-        (id, options): (i64, QueryOptions),
+        id: i64,
+        options: QueryOptions,
         query: &[u8],
         now: Now,
     ) -> Result<bool, ClusterError> {
@@ -186,7 +187,7 @@ impl Follower {
             *self = Self::new(self.pending.member_id, session)?;
         }
         self.pending
-            .advance(&session.aeron, (session.context(), &self.endpoints))?;
+            .advance(session.aeron(), session.context(), &self.endpoints)?;
         self.publication = self.publication.take().or_else(|| self.pending.take());
         Ok(None)
     }
@@ -197,5 +198,5 @@ impl Follower {
 pub(in crate::client) fn known_members(session: &ClusterSession) -> Endpoints {
     // The list was checked when the session was opened.
     let configured = Endpoints::parse(&session.context().ingress_endpoints).unwrap_or_default();
-    session.endpoints.extended(&configured)
+    session.endpoints().extended(&configured)
 }

@@ -75,11 +75,11 @@ impl QueryState {
     /// Sends the queries that were held back to share a message.
     #[inline]
     pub(super) fn flush(session: &mut ClusterSession, now: Now) {
-        if let Some(mut active) = session.queries.active.take() {
+        if let Some(mut active) = session.query_state().active.take() {
             for link in &mut active.links {
                 link.on_poll(session, now);
             }
-            session.queries.active = Some(active);
+            session.query_state().active = Some(active);
         }
     }
 }
@@ -136,11 +136,11 @@ impl<'s> Queries<'s> {
         if let State::Closed { why } = self.0.state() {
             return Err(ClusterError::Closed { why });
         }
-        let first_id = self.0.queries.first_id;
-        let active = self.0.queries.active.take();
+        let first_id = self.0.query_state().first_id;
+        let active = self.0.query_state().active.take();
         let mut active = active.unwrap_or_else(|| Active::starting_at(first_id));
-        let offered = active.offer(self.0, (id, options), query, now);
-        self.0.queries.active = Some(active);
+        let offered = active.offer(self.0, id, options, query, now);
+        self.0.query_state().active = Some(active);
         offered
     }
 
@@ -152,7 +152,7 @@ impl<'s> Queries<'s> {
     /// exist.
     #[inline]
     pub fn take_answer(self) -> Option<(i64, Result<QueryAnswer<'s>, ClusterError>)> {
-        self.0.queries.active.as_mut()?.inbox.take()
+        self.0.query_state().active.as_mut()?.inbox.take()
     }
 }
 
@@ -170,7 +170,8 @@ impl Active {
     fn offer(
         &mut self,
         session: &mut ClusterSession,
-        (repeated, options): (Option<i64>, QueryOptions),
+        repeated: Option<i64>,
+        options: QueryOptions,
         query: &[u8],
         now: Now,
     ) -> Result<Option<i64>, ClusterError> {
@@ -198,7 +199,7 @@ impl Active {
             Level::AtLeast(position) => Level::AtLeast(position.max(self.inbox.log_position())),
         };
         let (id, options) = (repeated.unwrap_or(self.next_id), options.with_level(level));
-        let is_taken = self.links[at].offer(session, (id, options), query, now)?;
+        let is_taken = self.links[at].offer(session, id, options, query, now)?;
         self.next_id += i64::from(is_taken && repeated.is_none());
         Ok(is_taken.then_some(id))
     }

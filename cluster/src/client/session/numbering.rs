@@ -4,20 +4,16 @@
 //! A client that does not insist on them waives the numbering under a leader that will not count its
 //! messages. It asks again in the next term or session.
 
+use std::vec::Drain;
+
 use taranis_runtime::{clock::Now, sbe::Malformed};
 use taranis_transport::client::Refused;
 
-use super::{ClusterSession, SessionInfo, link::Link, unconfirmed::Unconfirmed, window::Window};
+use super::link::{LeaderLink, SessionInfo};
 use crate::{
-    client::{egress::Egress, error::ClusterError, poll_outcome::Origin, typed::replies::Replies},
+    client::{egress::Egress, error::ClusterError, poll_outcome::Origin},
     consensus::{
-        codecs::{
-            callers::{
-                AnswerKind, Applied, BindCode, Bound, CallerId, NotKept, Receipt, Repeating,
-                ResponseTag, ToCaller,
-            },
-            pack::{PackBuffer, PackHeader},
-        },
+        codecs::callers::{AnswerKind, Bind, BindCode, Bound, CallerId, Repeated, ToCaller},
         exactly_once::{Caller, Fate, RolledBack},
     },
 };
@@ -26,12 +22,9 @@ use crate::{
 /// multicast ingress late misses the first one.
 const REPEAT_NS: i64 = 1_000_000_000;
 
-const SILENT: &str = "the leader does not respond to the request for them; it runs Aeron, \
+pub(super) const SILENT: &str = "the leader does not respond to the request for them; it runs Aeron, \
     or the cluster is suspended";
-const NO_REPORT: &str = "the leader's service does not report to a client with a window; it runs in \
-    Aeron's Java container, or it does not respond to clients";
 const FULL: &str = "the cluster has as many such clients as its cluster.max_callers allows";
-const NOT_KEPT: &str = "the request was applied, but the members have not kept its response";
 const NOT_STRICT: &str = "they need cluster.rules = \"strict\" on the members";
 
 /// The state of an exactly-once client, which passes from each of its sessions to the next.
@@ -41,7 +34,7 @@ const NOT_STRICT: &str = "they need cluster.rules = \"strict\" on the members";
     reason = "the flags are independent of each other"
 )]
 pub(crate) struct Numbering {
-    pub(crate) caller: Caller,
+    caller: Caller,
     need: Need,
     /// Whether the current leader has been sent an offer without a number, and no binding has followed.
     has_unnumbered_offers: bool,
@@ -58,19 +51,9 @@ pub(crate) struct Numbering {
     is_reported: bool,
     trouble: Option<Trouble>,
     /// What has become of the pending request, until the client takes it.
-    pub(crate) fate: Option<Fate>,
+    fate: Option<Fate>,
     /// The repeated answers to the pending request, until the client takes them.
-    pub(crate) repeated: Vec<(AnswerKind, Vec<u8>)>,
-    /// Set if the client sends its offers again.
-    pub(crate) window: Option<Window>,
-    /// With a window, the leader's consent, until a service has reported in the same attempt.
-    consent: Option<Bound>,
-    /// The latest attempt in which a service has reported.
-    reported_attempt: Option<i64>,
-    /// With a window, the leadership term and the attempt of the latest binding that has been answered.
-    bound_in: Option<(i64, i64)>,
-    /// Whether the leader of that binding takes packs.
-    supports_packs: bool,
+    repeated: Vec<(AnswerKind, Vec<u8>)>,
 }
 
 /// Whether a client needs the leader to count its messages.
@@ -86,7 +69,7 @@ enum Need {
 
 /// An error that the next poll returns. With a window, all but `Unavailable` are final.
 #[derive(Clone, Copy, Debug)]
-enum Trouble {
+pub(super) enum Trouble {
     Unavailable(&'static str),
     RolledBack(RolledBack),
     Expired,
@@ -94,21 +77,17 @@ enum Trouble {
 }
 
 impl Numbering {
-    /// Returns the state of a client with a window, which takes over `caller` if that is given.
-    pub(crate) fn with_window(caller: Option<CallerId>) -> Self {
-        let window = Window::default();
-        if caller.is_some() {
-            window.is_id_read.get_or_init(|| ());
-        }
+    /// Returns the state of a client that sends only to a leader that counts its messages. It takes over `caller`
+    /// if that is given.
+    pub(super) fn required(caller: Option<CallerId>) -> Self {
         Self {
             caller: caller.map(Caller::resuming).unwrap_or_default(),
-            window: Some(window),
             ..Self::default()
         }
     }
 
     /// Returns the state of a client that also sends to a leader that does not count its messages.
-    pub(crate) fn optional(has_offered: bool) -> Self {
+    pub(super) fn optional(has_offered: bool) -> Self {
         Self {
             need: Need::Optional,
             has_unnumbered_offers: has_offered,
@@ -124,7 +103,7 @@ impl Numbering {
     /// Goes on without numbers under the current leader, if the client may. Later messages make the count
     /// meaningless, so what has been sent can never be settled.
     #[cold]
-    pub(crate) fn waive(&mut self) {
+    pub(super) fn waive(&mut self) {
         if self.need == Need::Optional && !self.caller.is_bound() {
             let settlement = self.caller.start_again();
             self.has_lost |= settlement.has_lost_offers;
@@ -144,10 +123,35 @@ impl Numbering {
         self.caller.is_bound() || self.is_waived()
     }
 
+    #[inline]
+    pub(crate) const fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    /// Sends an offer or a request with its number.
+    #[inline]
+    pub(super) fn send(
+        &mut self,
+        message: &[u8],
+        is_request: bool,
+        link: &mut LeaderLink,
+        now: Now,
+    ) -> Result<i64, Refused> {
+        let position = link.send_message(message, now, || self.stamp(message.len(), is_request))?;
+        self.on_sent(is_request);
+        Ok(position)
+    }
+
+    /// Notes that this many offers have been sent in a pack.
+    #[inline]
+    pub(super) const fn on_packed(&mut self, count: usize) {
+        self.caller.on_offers(count);
+    }
+
     /// Returns the value for the timestamp in the next message's header: its number, which is
     /// negated for a request.
     #[inline]
-    pub(super) fn stamp(&self, length: usize, is_request: bool) -> Result<i64, Refused> {
+    fn stamp(&self, length: usize, is_request: bool) -> Result<i64, Refused> {
         let (number, max) = (self.caller.next_number(), self.max_length);
         let Some(number) = number else {
             return self.is_waived().then_some(0).ok_or(Refused::BackPressured);
@@ -163,7 +167,7 @@ impl Numbering {
     }
 
     #[inline]
-    pub(super) const fn on_sent(&mut self, is_request: bool) {
+    const fn on_sent(&mut self, is_request: bool) {
         if !self.caller.is_bound() {
             self.has_unnumbered_offers |= !is_request;
         } else if is_request {
@@ -180,9 +184,8 @@ impl Numbering {
 
     /// Returns whether an offer was lost in the latest change of leader or session. Until the
     /// leader has said so, it returns whether one may have been.
-    pub(crate) const fn may_have_lost(&self) -> bool {
-        self.window.is_none()
-            && (self.has_lost || !self.caller.is_bound() && self.caller.has_unconfirmed_offers())
+    pub(super) const fn may_have_lost(&self) -> bool {
+        self.has_lost || !self.caller.is_bound() && self.caller.has_unconfirmed_offers()
     }
 
     /// Returns whether nothing waits to be reported.
@@ -190,39 +193,8 @@ impl Numbering {
         self.is_ready() && self.trouble.is_none()
     }
 
-    /// Returns whether the client has a window, and its leader takes packs.
-    #[inline]
-    pub(super) const fn may_pack(&self) -> bool {
-        self.supports_packs && self.window.is_some()
-    }
-
-    /// Takes a response or an error that a service has sent in this term with this tag. Returns whether it is for the
-    /// application.
-    #[inline]
-    pub(in crate::client) fn on_reply(
-        &mut self,
-        (leadership_term_id, tag): (i64, ResponseTag),
-        reply: Result<&[u8], &str>,
-        queue: &Unconfirmed,
-    ) -> bool {
-        let Some(window) = &mut self.window else {
-            return true;
-        };
-        // A later leader has repeated it or reported it as lost, and later responses may have been delivered.
-        let is_overtaken = self.bound_in.is_some_and(|it| leadership_term_id < it.0);
-        // Repeated outcomes precede the report that ends a binding, and show that the leader is not silent.
-        self.requested_ns = None;
-        !is_overtaken && window.on_response(tag, reply, queue)
-    }
-
-    /// Returns whether the application has yet to be told of lost responses.
-    #[inline]
-    pub(in crate::client) fn has_lost_responses(&mut self) -> bool {
-        self.window.as_mut().is_some_and(Window::has_lost)
-    }
-
     /// Notes a new leader, or with `None` the end of the session.
-    pub(crate) fn unbind(&mut self, session: Option<&SessionInfo>) {
+    pub(super) fn unbind(&mut self, session: Option<&SessionInfo>) {
         self.new_leader = session.map(|it| (it.leadership_term_id, it.leader_member_id));
         // A change that follows another before it was reported is reported with it.
         self.has_lost &= !std::mem::take(&mut self.is_reported);
@@ -231,40 +203,14 @@ impl Numbering {
             self.need = Need::Optional;
         }
         self.caller.unbind();
-        (self.requested_ns, self.ask_again_ns, self.consent) = (None, None, None);
+        (self.requested_ns, self.ask_again_ns) = (None, None);
     }
 
     /// Takes a message from the egress that the session itself does not know.
-    pub(crate) fn on_message(
-        &mut self,
-        message: &[u8],
-        known: &SessionInfo,
-        queue: &mut Unconfirmed,
-        replies: Option<&mut Replies>,
-    ) -> Result<(), Malformed> {
-        let session = known.cluster_session_id;
+    pub(super) fn on_message(&mut self, message: &[u8], session_id: i64) -> Result<(), Malformed> {
         match ToCaller::decode(message)? {
-            ToCaller::Bound(bound) if bound.cluster_session_id == session => {
-                if self.window.is_some() {
-                    self.on_bound_with_window(&bound, queue);
-                } else {
-                    self.on_bound(&bound);
-                }
-            }
-            ToCaller::Applied(it) if it.cluster_session_id == session => {
-                self.on_applied(&it, queue)
-            }
-            ToCaller::Repeated(it)
-                if it.cluster_session_id == session && self.caller.wants(it.attempt) =>
-            {
-                self.repeated.push((it.kind, it.answer.to_vec()));
-            }
-            ToCaller::Repeating(it) if it.cluster_session_id == session => {
-                self.on_repeating(&it, queue);
-            }
-            ToCaller::NotKept(it) if it.cluster_session_id == session => {
-                self.on_not_kept(&it, queue, replies)
-            }
+            ToCaller::Bound(it) if it.cluster_session_id == session_id => self.on_bound(&it),
+            ToCaller::Repeated(it) if it.cluster_session_id == session_id => self.on_repeated(&it),
             ToCaller::Bound(_)
             | ToCaller::Repeating(_)
             | ToCaller::NotKept(_)
@@ -272,83 +218,27 @@ impl Numbering {
             | ToCaller::Applied(_)
             | ToCaller::Unknown(_) => {}
         }
-        if self.window.is_some() && self.caller.is_bound() {
-            self.bound_in = Some((known.leadership_term_id, self.caller.attempt()));
-        }
         Ok(())
     }
 
-    /// Returns the window, unless a later attempt than this one has been answered.
-    fn window_of(&mut self, attempt: i64) -> Option<&mut Window> {
-        let is_overtaken = self.bound_in.is_some_and(|it| attempt < it.1);
-        self.window.as_mut().filter(|_| !is_overtaken)
-    }
-
-    fn on_repeating(&mut self, notice: &Repeating, queue: &Unconfirmed) {
-        if let Some(window) = self.window_of(notice.attempt) {
-            window.on_repeating(notice.service_id, notice.first, queue);
-            self.bound_in = Some((notice.leadership_term_id, notice.attempt));
+    pub(super) fn on_repeated(&mut self, repeated: &Repeated<'_>) {
+        if self.caller.wants(repeated.attempt) {
+            self.repeated
+                .push((repeated.kind, repeated.answer.to_vec()));
         }
     }
 
-    fn on_not_kept(
-        &mut self,
-        notice: &NotKept,
-        queue: &Unconfirmed,
-        replies: Option<&mut Replies>,
-    ) {
-        let (window, numbers) = (self.window_of(notice.attempt), notice.first..=notice.last);
-        let lost = window
-            .and_then(|it| it.on_not_kept(notice.service_id, notice.is_silent, numbers, queue));
-        if let Some((lost, replies)) = lost.zip(replies) {
-            lost.for_each(|number| replies.push(number, 0, Err(NOT_KEPT)));
-        }
+    /// Notes that the leader is not silent, although it has yet to end the binding.
+    #[inline]
+    pub(super) const fn on_leader_active(&mut self) {
+        self.requested_ns = None;
     }
 
-    fn on_applied(&mut self, report: &Applied, queue: &mut Unconfirmed) {
-        let is_first = !self.caller.is_bound() && report.attempt == self.caller.attempt();
-        let Some(window) = self.window_of(report.attempt) else {
-            return;
-        };
-        if !is_first {
-            return window.on_applied(report.service_id, report.count, queue);
-        }
-        window.on_service(report.service_id, report.count);
-        self.reported_attempt = Some(report.attempt);
-        if let Some(consent) = self.consent.take() {
-            self.on_bound_with_window(&consent, queue);
-        }
+    pub(super) const fn on_trouble(&mut self, trouble: Trouble) {
+        self.trouble = Some(trouble);
     }
 
-    fn on_bound_with_window(&mut self, bound: &Bound, queue: &mut Unconfirmed) {
-        let is_current = !self.caller.is_bound() && bound.attempt == self.caller.attempt();
-        let has_ended = self.check_final().is_err();
-        let Some(window) = self.window.as_mut().filter(|_| is_current && !has_ended) else {
-            return;
-        };
-        let (count, confirmed) = (bound.count, window.confirmed());
-        match bound.code {
-            BindCode::Ok if count < confirmed => {
-                self.trouble = Some(Trouble::RolledBack(RolledBack { count, confirmed }));
-            }
-            BindCode::Ok if self.reported_attempt != Some(bound.attempt) => {
-                self.consent = Some(*bound);
-            }
-            BindCode::Ok => {
-                window.settle(count, bound.supports_packs, queue);
-                self.supports_packs = bound.supports_packs;
-                self.on_bound(bound);
-            }
-            BindCode::Expired if window.may_renew && window.committed().is_none() => {
-                self.on_bound(bound);
-            }
-            BindCode::Expired | BindCode::OtherPrincipal => self.trouble = Some(Trouble::Expired),
-            BindCode::Superseded => self.trouble = Some(Trouble::Superseded),
-            BindCode::TooManyCallers | BindCode::NotStrict => self.on_bound(bound),
-        }
-    }
-
-    fn on_bound(&mut self, bound: &Bound) {
+    pub(super) fn on_bound(&mut self, bound: &Bound) {
         let Some(settlement) = self.caller.on_bound(bound) else {
             return;
         };
@@ -375,19 +265,17 @@ impl Numbering {
         };
     }
 
-    /// Returns the error that an earlier poll has found, once unless it is final.
+    /// Removes and returns the error that an earlier poll has found.
     #[inline]
-    pub(super) fn check(&mut self) -> Result<(), ClusterError> {
-        self.check_final()?;
+    pub(super) fn take_trouble(&mut self) -> Result<(), ClusterError> {
         self.trouble.take().map_or(Ok(()), |it| Err(self.error(it)))
     }
 
-    /// Fails if a client with a window can never send again.
+    /// Fails if the caller has been rolled back, has expired or is superseded, and leaves that error in place.
     #[inline]
-    pub(crate) fn check_final(&self) -> Result<(), ClusterError> {
+    pub(super) const fn check_caller(&self) -> Result<(), ClusterError> {
         match self.trouble {
             None | Some(Trouble::Unavailable(_)) => Ok(()),
-            Some(_) if self.window.is_none() => Ok(()),
             Some(trouble) => Err(self.error(trouble)),
         }
     }
@@ -419,158 +307,92 @@ impl Numbering {
             may_be_applied: self.caller.has_request(),
         }
     }
-}
 
-/// Ends a poll of a session. While the session is unbound, this asks the leader to bind it. After
-/// that, it reports a new leader to `handler`, because only then is it known what was lost.
-#[inline]
-pub(crate) fn advance(
-    session: &mut ClusterSession,
-    now: Now,
-    handler: &mut impl FnMut(Origin, Egress<'_>),
-) {
-    let Some(numbering) = &mut session.numbering else {
-        return;
-    };
-    if !numbering.is_ready() {
-        return ask(session, now);
+    /// Forgets all about the pending request.
+    #[inline]
+    pub(crate) fn abandon_request(&mut self) {
+        self.caller.abandon_request();
+        self.fate = None;
+        self.repeated.clear();
     }
-    numbering.is_reported = true;
-    if let Some((leadership_term_id, leader_member_id)) = numbering.new_leader.take() {
-        let event = Egress::NewLeader {
-            leadership_term_id,
-            leader_member_id,
-        };
-        handler(Origin::untagged(leadership_term_id), event);
-    }
-    send_receipt(session, false, now);
-}
 
-/// Tells the members which outcomes they may forget, if that is due. A receipt that is lost is made up for by the
-/// next one.
-#[inline]
-pub(super) fn send_receipt(session: &mut ClusterSession, is_last: bool, now: Now) {
-    let window = session.window();
-    let Some(count) = window.and_then(|it| it.due_receipt(is_last, now.mono_ns)) else {
-        return;
-    };
-    let receipt = Receipt {
-        cluster_session_id: session.cluster_session_id(),
-        count,
-    };
-    if session.send_control(&receipt, now).is_ok()
-        && let Some(window) = session.window()
-    {
-        window.on_receipt_sent(now.mono_ns);
+    /// Notes that the pending request has its answer.
+    #[inline]
+    pub(crate) const fn on_answer(&mut self) {
+        self.caller.on_answer();
     }
-}
 
-#[cold]
-fn ask(session: &mut ClusterSession, now: Now) {
-    let (term, id) = (session.leadership_term_id(), session.cluster_session_id());
-    let is_due = |it: &&mut Numbering| {
-        it.ask_again_ns.is_none_or(|at_ns| now.mono_ns >= at_ns) && it.check_final().is_ok()
-    };
-    let Some(numbering) = session.numbering.as_deref_mut().filter(is_due) else {
-        return;
-    };
-    if numbering.window.is_some() {
-        numbering.caller.own_from(id);
+    #[inline]
+    pub(crate) const fn take_fate(&mut self) -> Option<Fate> {
+        self.fate.take()
     }
-    let mut bind = numbering.caller.bind(term, id);
-    if let Some(window) = &numbering.window {
-        bind.wanted = window.received().map_or(i64::MAX, |it| it + 1);
-    }
-    if session.send_control(&bind, now).is_err() {
-        return;
-    }
-    // A leader that has died is replaced within this time, so one that is silent for longer lives.
-    let election_ns = session.heartbeat_timeout_ns().saturating_mul(2);
-    let timeout_ns = election_ns.max(session.context().message_timeout.0);
-    let Some(numbering) = &mut session.numbering else {
-        return;
-    };
-    numbering.ask_again_ns = Some(now.mono_ns.saturating_add(REPEAT_NS));
-    if numbering.need == Need::Optional {
-        // Silence proves nothing, because a binding that is granted late would close the session at the
-        // first message without a number. A probe that is refused now is sent with the next `Bind`.
-        session.probe(now);
-        return;
-    }
-    let requested_ns = numbering.requested_ns.get_or_insert(now.mono_ns);
-    if now.mono_ns.saturating_sub(*requested_ns) >= timeout_ns {
-        *requested_ns = now.mono_ns;
-        let why = numbering.consent.map_or(SILENT, |_| NO_REPORT);
-        numbering.trouble = Some(Trouble::Unavailable(why));
-    }
-}
 
-/// Lets a busy client's offer wait, and returns the position of the ingress if it does.
-#[inline]
-pub(super) fn delay_offer(session: &mut ClusterSession, offer: &[u8], now: Now) -> Option<i64> {
-    if !session.packing.is_busy || session.unconfirmed.is_full() {
-        return None;
+    #[inline]
+    pub(crate) fn take_repeated(&mut self) -> Drain<'_, (AnswerKind, Vec<u8>)> {
+        self.repeated.drain(..)
     }
-    let payload_max = session.ingress.as_ref()?.max_payload_length();
-    if !session.packing.waiting.has_room(offer.len(), payload_max) {
-        session.resend_offers(now).ok()?;
-    }
-    let ingress = session.ingress.as_ref()?;
-    // An ingress that has room now accepts the pack later.
-    let may_begin = || {
-        session.unconfirmed.sent() > 0
-            && !session.unconfirmed.has_unsent()
-            && session.packing.waiting.has_room(offer.len(), payload_max)
-            && matches!(session.link, Link::Connected)
-            && first_number(session).is_some()
-            && ingress.available_window().is_some_and(|it| it > 0)
-    };
-    if !session.packing.awaits_poll() && !may_begin() {
-        return None;
-    }
-    session.packing.waiting.push(&[], offer);
-    session.unconfirmed.add_unsent(offer);
-    Some(ingress.position())
-}
 
-/// Returns the number of the next offer, if a pack may be sent now.
-#[inline]
-fn first_number(session: &ClusterSession) -> Option<i64> {
-    let numbering = session.numbering.as_ref().filter(|it| it.may_pack())?;
-    numbering.caller.next_number().filter(|_| !session.is_held)
-}
-
-/// Sends the first unsent offers as a pack. Returns `false` if the first one must travel alone.
-pub(super) fn pack_unsent(session: &mut ClusterSession, now: Now) -> Result<bool, Refused> {
-    let mut pack = std::mem::take(&mut session.packing.waiting);
-    let mut sent = Ok(false);
-    if let Some((first, ingress)) = first_number(session).zip(session.ingress.as_ref()) {
-        if pack.is_empty() {
-            (session.unconfirmed).pack_unsent(&mut pack, ingress.max_payload_length());
-        }
-        if pack.count() > 1 {
-            sent = send_pack(session, first, &pack, now).map(|()| true);
+    /// Reports a new leader to `handler`. Call it at the end of each poll in which the client
+    /// [is ready](Self::is_ready), because only then is it known what was lost.
+    #[inline]
+    pub(super) fn report(&mut self, handler: &mut impl FnMut(Origin, Egress<'_>)) {
+        self.is_reported = true;
+        if let Some((leadership_term_id, leader_member_id)) = self.new_leader.take() {
+            let event = Egress::NewLeader {
+                leadership_term_id,
+                leader_member_id,
+            };
+            handler(Origin::untagged(leadership_term_id), event);
         }
     }
-    pack.clear();
-    session.packing.waiting = pack;
-    sent
-}
 
-fn send_pack(
-    session: &mut ClusterSession,
-    first: i64,
-    pack: &PackBuffer,
-    now: Now,
-) -> Result<(), Refused> {
-    let header = PackHeader {
-        leadership_term_id: session.leadership_term_id(),
-        cluster_session_id: session.cluster_session_id(),
-        timestamp: 0,
-        first,
-    };
-    session.send(&[&header.encoded(), pack.bytes()], now)?;
-    session.unconfirmed.on_packed(pack);
-    (session.numbering.iter_mut()).for_each(|it| it.caller.on_offers(pack.count()));
-    Ok(())
+    /// Asks the leader to bind the session, if that is due.
+    #[cold]
+    pub(super) fn ask(&mut self, link: &mut LeaderLink, now: Now) {
+        if self.is_bind_due(now) {
+            self.send_bind(&self.bind(link.info()), SILENT, link, now);
+        }
+    }
+
+    pub(super) fn is_bind_due(&self, now: Now) -> bool {
+        self.ask_again_ns.is_none_or(|at_ns| now.mono_ns >= at_ns)
+    }
+
+    /// See [`Caller::own_from`].
+    pub(super) fn own_from(&mut self, session_id: i64) {
+        self.caller.own_from(session_id);
+    }
+
+    pub(super) fn bind(&self, session: &SessionInfo) -> Bind {
+        self.caller
+            .bind(session.leadership_term_id, session.cluster_session_id)
+    }
+
+    /// Sends `bind`. If a binding is required and has been awaited for too long, `why` is the reason in the error.
+    pub(super) fn send_bind(
+        &mut self,
+        bind: &Bind,
+        why: &'static str,
+        link: &mut LeaderLink,
+        now: Now,
+    ) {
+        if link.send_control(bind, now).is_err() {
+            return;
+        }
+        self.ask_again_ns = Some(now.mono_ns.saturating_add(REPEAT_NS));
+        if self.need == Need::Optional {
+            // Silence proves nothing, because a binding that is granted late would close the session at the
+            // first message without a number. A probe that is refused now is sent with the next `Bind`.
+            link.probe(now);
+            return;
+        }
+        // A leader that has died is replaced within this time, so one that is silent for longer lives.
+        let election_ns = link.info().heartbeat_timeout_ns.saturating_mul(2);
+        let timeout_ns = election_ns.max(link.message_timeout_ns());
+        let requested_ns = self.requested_ns.get_or_insert(now.mono_ns);
+        if now.mono_ns.saturating_sub(*requested_ns) >= timeout_ns {
+            *requested_ns = now.mono_ns;
+            self.trouble = Some(Trouble::Unavailable(why));
+        }
+    }
 }

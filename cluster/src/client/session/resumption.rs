@@ -8,7 +8,7 @@ use crate::consensus::codecs::resumption::ResumeToken;
 /// The resume tokens that leaders have sent to a session. The client returns a new leader's token
 /// on its ingress, to prove that it owns the session.
 #[derive(Debug, Default)]
-pub(crate) struct Resumption {
+pub(super) struct Resumption {
     /// The newest token. It arrives before its leader's `NewLeaderEvent`.
     received: Option<ResumeToken>,
     /// The current leader's token, until that leader acknowledges it.
@@ -18,7 +18,7 @@ pub(crate) struct Resumption {
 impl Resumption {
     /// Handles a leader's token, or its acknowledgement of a returned token. These can arrive out
     /// of term order, because the images of different leaders are read in any order.
-    pub(crate) fn on_message(&mut self, message: ResumeToken) {
+    pub(super) fn on_message(&mut self, message: ResumeToken) {
         let term = message.leadership_term_id;
         if message.token.is_none() {
             self.unacknowledged

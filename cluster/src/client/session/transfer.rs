@@ -1,7 +1,12 @@
 //! A session's state during a leadership transfer: the wait for the previous leader's final notice, and the
 //! publication to the next leader.
 
-use crate::{client::pending_ingress::PendingIngress, consensus::codecs::transfer::Invitation};
+use taranis_transport::client::Aeron;
+
+use crate::{
+    client::{context::ClusterContext, endpoints::Endpoints, pending_ingress::PendingIngress},
+    consensus::codecs::transfer::Invitation,
+};
 
 /// How long a client that sees a new leader still waits for the old leader's final notice, which
 /// reports the messages that it accepted. The old leader may have stopped. The wait must exceed 100
@@ -10,22 +15,30 @@ pub(crate) const FINAL_NOTICE_TIMEOUT_NS: i64 = 250_000_000;
 
 /// A session's state during a leadership transfer.
 #[derive(Debug, Default)]
-pub(crate) struct Transfer {
+pub(super) struct Transfer {
     /// The deadline for the leader's final notice of which messages it accepted. It is set once a
     /// transfer has been announced.
-    pub(super) awaited_until_ns: Option<i64>,
-    pub(super) invited: Option<InvitedIngress>,
+    awaited_until_ns: Option<i64>,
+    invited: Option<InvitedIngress>,
 }
 
 /// The publication to a member that expects to become leader.
 #[derive(Debug)]
-pub(crate) struct InvitedIngress {
-    pub(crate) pending_ingress: PendingIngress,
+struct InvitedIngress {
+    pending_ingress: PendingIngress,
     invitation: Invitation,
-    pub(crate) until_ns: i64,
+    until_ns: i64,
 }
 
 impl Transfer {
+    pub(super) const fn await_final_notice(&mut self, until_ns: i64) {
+        self.awaited_until_ns = Some(until_ns);
+    }
+
+    pub(super) const fn stop_awaiting_final_notice(&mut self) {
+        self.awaited_until_ns = None;
+    }
+
     /// Records an invitation to connect early to a member that expects to become leader. An
     /// existing publication is reused only if it was added for the same member and ingress
     /// subscription.
@@ -41,6 +54,29 @@ impl Transfer {
             invitation,
             until_ns,
         });
+    }
+
+    pub(super) fn drop_invitation(&mut self) {
+        self.invited = None;
+    }
+
+    /// Adds the publication to the expected leader, and drops an invitation that has expired.
+    #[inline]
+    pub(super) fn advance(
+        &mut self,
+        aeron: &Aeron,
+        context: &ClusterContext,
+        endpoints: &Endpoints,
+        now_ns: i64,
+    ) {
+        if let Some(invited) = &mut self.invited {
+            // Adding the publication early is optional, so an error only drops the invitation. If
+            // that member becomes leader, the publication is added again and any error is reported.
+            let made = invited.pending_ingress.advance(aeron, context, endpoints);
+            if made.is_err() || now_ns > invited.until_ns {
+                self.drop_invitation();
+            }
+        }
     }
 
     /// Returns the publication to a new leader. The one added for an invitation is reused only if

@@ -1,6 +1,6 @@
 //! What a client with a window knows about the fate of its offers (09 §19.4 O 8, O 11).
 
-use std::{ops::RangeInclusive, sync::OnceLock};
+use std::ops::RangeInclusive;
 
 use super::{
     silences::{Silences, Verdict},
@@ -17,7 +17,7 @@ const REQUEST_LENGTH: usize = 8;
 /// How far a caller's offers are committed, and how far it has received their responses. The later
 /// offers are in its [`Unconfirmed`] queue.
 #[derive(Debug, Default)]
-pub(crate) struct Window {
+pub(super) struct Window {
     /// The number of committed messages, once the cluster has reported it.
     committed: Option<i64>,
     /// The highest number that a service has responded to.
@@ -25,13 +25,9 @@ pub(crate) struct Window {
     /// What has arrived from each service that reports.
     services: [Option<Arrived>; ResponseTag::SERVICES],
     /// The numbers of the messages whose responses are lost, until the application is told.
-    pub(super) lost: Option<RangeInclusive<i64>>,
+    lost: Option<RangeInclusive<i64>>,
     /// Set once another service than the first reports.
     silences: Option<Silences>,
-    /// Set once the application knows the caller's id, so that another process may resume it.
-    pub(crate) is_id_read: OnceLock<()>,
-    /// Whether the client asks for a new caller if the one that it resumes has expired.
-    pub(crate) may_renew: bool,
     /// The length of the outcomes since the last receipt, and the earliest time of the next one.
     unreceipted: usize,
     receipt_ns: Option<i64>,
@@ -60,24 +56,24 @@ impl Arrived {
 
 impl Window {
     #[inline]
-    pub(crate) const fn committed(&self) -> Option<i64> {
+    pub(super) const fn committed(&self) -> Option<i64> {
         self.committed
     }
 
     /// Returns how many messages the cluster has shown to be committed. A response shows that before any report does.
-    pub(crate) fn confirmed(&self) -> i64 {
+    pub(super) fn confirmed(&self) -> i64 {
         self.answered.max(self.committed.unwrap_or(0))
     }
 
     /// Returns the number of messages whose outcomes have all arrived, once the cluster has accepted the client.
-    pub(crate) fn received(&self) -> Option<i64> {
+    pub(super) fn received(&self) -> Option<i64> {
         let counts = self.services.iter().flatten().map(|it| it.count);
         self.committed.and_then(|_| counts.min())
     }
 
     /// Notes that a service has applied `count` messages, and that its responses to them have arrived.
     #[inline]
-    pub(crate) fn on_applied(&mut self, service_id: i32, count: i64, queue: &mut Unconfirmed) {
+    pub(super) fn on_applied(&mut self, service_id: i32, count: i64, queue: &mut Unconfirmed) {
         let has_sent = self.has_sent(count, queue);
         self.note_service(service_id);
         if let Some(arrived) = self.service(service_id) {
@@ -95,7 +91,7 @@ impl Window {
     /// Notes a response or an error, which shows that those to all earlier messages have arrived. Returns whether it
     /// is new, and not a repetition.
     #[inline]
-    pub(crate) fn on_response(
+    pub(super) fn on_response(
         &mut self,
         tag: ResponseTag,
         reply: Result<&[u8], &str>,
@@ -141,7 +137,7 @@ impl Window {
 
     /// Returns whether the application has yet to be told of lost responses.
     #[inline]
-    pub(crate) fn has_lost(&mut self) -> bool {
+    pub(super) fn has_lost(&mut self) -> bool {
         if self.lost.is_none()
             && let Some(received) = self.silences.as_ref().and_then(|_| self.received())
         {
@@ -152,12 +148,12 @@ impl Window {
 
     /// Returns the next messages whose responses are lost, for the application.
     #[inline]
-    pub(crate) fn take_lost(&mut self) -> Option<RangeInclusive<i64>> {
+    pub(super) fn take_lost(&mut self) -> Option<RangeInclusive<i64>> {
         self.has_lost().then(|| self.lost.take())?
     }
 
     /// Notes that a service repeats its outcomes from the number `first` on, up to its next report.
-    pub(crate) fn on_repeating(&mut self, service_id: i32, first: i64, queue: &Unconfirmed) {
+    pub(super) fn on_repeating(&mut self, service_id: i32, first: i64, queue: &Unconfirmed) {
         let last_unknown = first.saturating_sub(1);
         self.note_service(service_id);
         if self.has_sent(last_unknown, queue) {
@@ -170,7 +166,7 @@ impl Window {
 
     /// Notes that a service cannot repeat responses to these messages. Returns those for which that is a loss.
     /// If it `is_silent` and has given none, that depends on the other services.
-    pub(crate) fn on_not_kept(
+    pub(super) fn on_not_kept(
         &mut self,
         service_id: i32,
         is_silent: bool,
@@ -217,7 +213,7 @@ impl Window {
     }
 
     /// Notes a service's first report in a new binding, which has this count and ends what it repeats.
-    pub(crate) fn on_service(&mut self, service_id: i32, count: i64) {
+    pub(super) fn on_service(&mut self, service_id: i32, count: i64) {
         self.note_service(service_id);
         if let Some(arrived) = self.service(service_id)
             && arrived.is_none_or(|it| it.ahead.is_some())
@@ -231,7 +227,7 @@ impl Window {
 
     /// Takes the count of a new binding, which is not below [`Self::committed`]. All later messages
     /// must be sent again. Unless the leader's services repeat them, the missing responses are lost.
-    pub(crate) fn settle(&mut self, count: i64, are_repeated: bool, queue: &mut Unconfirmed) {
+    pub(super) fn settle(&mut self, count: i64, are_repeated: bool, queue: &mut Unconfirmed) {
         self.commit(count, queue);
         queue.rewind();
         for service_id in 0..ResponseTag::SERVICES as i32 {
@@ -246,7 +242,7 @@ impl Window {
 
     /// Returns the count for a receipt, if one is due. With `is_last`, it is due if anything has arrived.
     #[inline]
-    pub(crate) fn due_receipt(&self, is_last: bool, now_ns: i64) -> Option<i64> {
+    pub(super) fn due_receipt(&self, is_last: bool, now_ns: i64) -> Option<i64> {
         let is_due = match is_last {
             true => self.unreceipted > 0,
             false => {
@@ -256,7 +252,7 @@ impl Window {
         is_due.then(|| self.received())?
     }
 
-    pub(crate) const fn on_receipt_sent(&mut self, now_ns: i64) {
+    pub(super) const fn on_receipt_sent(&mut self, now_ns: i64) {
         self.unreceipted = 0;
         self.receipt_ns = Some(now_ns.saturating_add(RECEIPT_INTERVAL_NS));
     }
@@ -292,7 +288,7 @@ mod tests {
 
     /// Returns a window that was bound with the count 10, and has sent the messages 11 to 14.
     fn full() -> (Window, Unconfirmed) {
-        let (mut window, mut queue) = (Window::default(), Unconfirmed::with_window(4));
+        let (mut window, mut queue) = (Window::default(), Unconfirmed::with_capacity(4));
         window.on_service(0, 10);
         window.settle(10, false, &mut queue);
         assert_eq!(window.lost, None);
@@ -302,7 +298,8 @@ mod tests {
 
     /// Passes replies of service 0 to the window, and returns which of them are new.
     fn arrive<const N: usize>(
-        (window, queue): (&mut Window, &Unconfirmed),
+        window: &mut Window,
+        queue: &Unconfirmed,
         replies: [(i64, Result<&[u8], &str>); N],
     ) -> [bool; N] {
         let service_id = 0;
@@ -346,19 +343,19 @@ mod tests {
     fn each_reply_is_new_once_however_often_its_repetition_is_cut_short() {
         let (mut window, mut queue) = full();
         let first = [(11, RESPONSE), (12, RESPONSE)];
-        assert_eq!(arrive((&mut window, &queue), first), [true; 2]);
+        assert_eq!(arrive(&mut window, &queue, first), [true; 2]);
         window.on_repeating(0, 11, &queue);
         let second = [(11, RESPONSE), (12, RESPONSE), (12, RESPONSE)];
-        assert_eq!(arrive((&mut window, &queue), second), [false, false, true]);
+        assert_eq!(arrive(&mut window, &queue, second), [false, false, true]);
         window.on_repeating(0, 12, &queue);
         let third = [(12, RESPONSE), (12, RESPONSE), (12, ERROR), (13, RESPONSE)];
-        let are_new = arrive((&mut window, &queue), third);
+        let are_new = arrive(&mut window, &queue, third);
         assert_eq!(are_new, [false, false, true, true]);
         window.on_service(0, 13);
         window.settle(13, true, &mut queue);
         assert_eq!((window.received(), window.lost.take()), (Some(13), None));
         // A timer's message has the number of the last request.
-        assert_eq!(arrive((&mut window, &queue), [(13, RESPONSE)]), [true]);
+        assert_eq!(arrive(&mut window, &queue, [(13, RESPONSE)]), [true]);
     }
 
     #[test]
@@ -370,7 +367,7 @@ mod tests {
         assert_eq!(window.on_not_kept(0, false, 11..=12, &queue), None);
         assert_eq!(window.on_not_kept(0, false, 12..=13, &queue), Some(13..=13));
         assert_eq!(window.on_not_kept(0, false, 14..=15, &queue), None);
-        assert_eq!(arrive((&mut window, &queue), [(14, ERROR)]), [true]);
+        assert_eq!(arrive(&mut window, &queue, [(14, ERROR)]), [true]);
     }
 
     #[test]
@@ -382,7 +379,7 @@ mod tests {
         window.settle(14, true, &mut queue);
         assert_eq!(window.received(), Some(10));
         window.on_repeating(0, 11, &queue);
-        assert_eq!(arrive((&mut window, &queue), [(11, RESPONSE)]), [true]);
+        assert_eq!(arrive(&mut window, &queue, [(11, RESPONSE)]), [true]);
         window.on_applied(0, 14, &mut queue);
         assert_eq!((window.received(), window.lost), (Some(14), None));
     }
@@ -395,7 +392,7 @@ mod tests {
         let due = [false, true].map(|is_last| window.due_receipt(is_last, 0));
         assert_eq!(due, [None, Some(11)]);
         window.on_receipt_sent(0);
-        arrive((&mut window, &queue), [(13, Ok(&[0; RECEIPT_LENGTH]))]);
+        arrive(&mut window, &queue, [(13, Ok(&[0; RECEIPT_LENGTH]))]);
         let due = [1, RECEIPT_INTERVAL_NS].map(|now_ns| window.due_receipt(false, now_ns));
         assert_eq!(due, [None, Some(12)]);
     }

@@ -72,7 +72,7 @@ pub fn cluster_of(client: &mut ClusterClient) -> (Option<u64>, bool) {
 #[inline]
 pub fn hold_messages(client: &mut ClusterClient, is_held: bool) {
     if let Some(session) = client.machine.latest_session() {
-        session.is_held = is_held;
+        session.hold_messages(is_held);
     }
 }
 
@@ -100,8 +100,8 @@ pub fn request_guarded<'c>(
 /// Lets a client that resumes a caller begin as a new one if the cluster has forgotten that. Call it before the
 /// first poll.
 pub fn renew_if_forgotten(client: &mut ClusterClient) {
-    if let Some(window) = (client.machine.numbering_mut()).and_then(|it| it.window.as_mut()) {
-        window.may_renew = true;
+    if let Some(windowed) = client.machine.delivery_mut().windowed_mut() {
+        windowed.allow_renewal();
     }
 }
 
@@ -120,8 +120,8 @@ pub fn take_notifications(client: &mut BlockingClient, handler: impl FnMut(Reply
 
 /// Returns the number of a window's requests that all services have passed, so that no outcome of one is to come.
 pub fn passed(client: &ClusterClient) -> u64 {
-    let window = client.machine.numbering().and_then(|it| it.window.as_ref());
-    window
+    let windowed = client.machine.delivery().windowed();
+    windowed
         .and_then(|it| it.received())
         .map_or(0, i64::cast_unsigned)
 }

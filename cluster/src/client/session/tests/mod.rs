@@ -12,7 +12,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::{Aeron, ExclusivePublication, ImageHandlers, Subscription};
 
-use super::{ClusterSession, SessionInfo, State};
+use super::{ClusterSession, Delivery, SessionInfo, State};
 use crate::{
     client::{
         context::ClusterContext, egress::Egress, endpoints::Endpoints, error::ClusterError,
@@ -77,8 +77,9 @@ impl World {
             ingress_channel: IPC.to_owned(),
             ..ClusterContext::default()
         };
-        let settings = (context, Endpoints::parse("").unwrap());
-        let session = ClusterSession::new(aeron.clone(), settings, (ingress, egress), opened);
+        let endpoints = Endpoints::parse("").unwrap();
+        let session =
+            ClusterSession::new(aeron.clone(), context, endpoints, ingress, egress, opened);
         Self {
             client: options(ClusterClient::from(session).without_reconnection()),
             aeron,
@@ -252,7 +253,7 @@ fn an_early_publication_to_an_invited_leader_is_used_only_if_that_leader_confirm
 #[test]
 fn a_client_waits_250_ms_for_the_final_handover_notice_of_the_old_leader() {
     let mut world = World::new("client-last-word", 2);
-    world.session().numbering = Some(Box::new(super::Numbering::with_window(None)));
+    world.session().delivery = Delivery::with_window(1, None);
     let announcement = HandingOver {
         cluster_session_id: ID,
         leadership_term_id: 4,
