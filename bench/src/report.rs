@@ -319,7 +319,7 @@ mod tests {
         Report {
             program,
             channel: Channel::Udp,
-            plan: Plan::new((100, 1_000), 32, None),
+            plan: Plan::new(100, 1_000, 32, None),
             idle: "yield".to_owned(),
             cores: Some([Core(0), Core(3)]),
             backend: Some("plain"),

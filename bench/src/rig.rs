@@ -86,7 +86,8 @@ impl Rig {
     /// Connects a client to the driver in `dir`, for streams on the given channel.
     pub(crate) fn attach(
         dir: &Path,
-        (channel, stream_id): (String, i32),
+        channel: String,
+        stream_id: i32,
         clock: Stopwatch,
     ) -> Result<Self, BenchError> {
         Ok(Self {

@@ -22,7 +22,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn new((warmup, messages): (u64, u64), size: usize, rate: Option<u64>) -> Self {
+    pub(crate) fn new(warmup: u64, messages: u64, size: usize, rate: Option<u64>) -> Self {
         Self {
             warmup,
             messages,
@@ -193,7 +193,7 @@ mod tests {
             shut_after: 1,
             sent: 0,
         };
-        let plan = Plan::new((0, 400), 32, Some(10_000));
+        let plan = Plan::new(0, 400, 32, Some(10_000));
         let mut trips = Trips::new();
         let pair = Pair {
             cores: None,

@@ -144,7 +144,7 @@ fn round_trip_floor(
         let name = "UDP socket";
         on_progress(name);
         let (near, far) = floor::UdpWire::pair()?;
-        let plan = Plan::new((count / 10, count), size, None);
+        let plan = Plan::new(count / 10, count, size, None);
         let (trips, _) = round_trip::measure(pair, plan, near, far)?;
         rows.push(Row::new(name, Measurement::Trips(trips)));
     }
@@ -161,7 +161,7 @@ fn throughput_floor(
     Plan { messages, size, .. }: Plan,
     on_progress: &mut dyn FnMut(&str),
 ) -> Result<Vec<Row>, BenchError> {
-    let plan = |count: u64, size| Plan::new((count / 10, count), size, None);
+    let plan = |count: u64, size| Plan::new(count / 10, count, size, None);
     let mut rows = Vec::new();
     let mut row = |name: &str, measure: &dyn Fn() -> Result<Flow, BenchError>| {
         on_progress(name);

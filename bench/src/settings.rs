@@ -129,7 +129,7 @@ impl Settings {
             (Program::Throughput, true) => ONE_WAY_QUICK,
         });
         let warmup = self.warmup.unwrap_or(messages / 10 + 1);
-        Plan::new((warmup, messages), self.size, program.rate())
+        Plan::new(warmup, messages, self.size, program.rate())
     }
 
     /// Returns the requested cores, or by default the process's first two. Returns `None` if none

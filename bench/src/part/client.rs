@@ -38,8 +38,14 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
         watch: &|| Ok(()),
     };
     let (plan, disk) = (command.plan, &site.disk);
-    let stream = (command.channel.clone(), command.stream);
-    let attach = || Rig::attach(&site.aeron_dir, stream, pair.clock);
+    let attach = || {
+        Rig::attach(
+            &site.aeron_dir,
+            command.channel.clone(),
+            command.stream,
+            pair.clock,
+        )
+    };
     match command.program {
         Program::Throughput => throughput(pair, command, &mut attach()?),
         Program::BatchThroughput => batch::throughput(pair, plan, &mut attach()?),

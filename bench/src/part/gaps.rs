@@ -142,8 +142,12 @@ pub(super) fn through_driver(site: &Site, command: &Command) -> Result<String, B
     let endpoint = free_endpoints(1)?.concat();
     let receiver = endpoint.parse().map_err(io::Error::other);
     Link::measure(receiver.map_err(socket_error)?, |link| {
-        let stream = (with_endpoint(&command.channel, &endpoint), command.stream);
-        let mut rig = Rig::attach(&site.aeron_dir, stream, Stopwatch::new())?;
+        let mut rig = Rig::attach(
+            &site.aeron_dir,
+            with_endpoint(&command.channel, &endpoint),
+            command.stream,
+            Stopwatch::new(),
+        )?;
         let to_link = with_endpoint(&command.channel, &link.to_string());
         let (mut publication, mut subscription) = rig.one_way_via(&to_link)?;
         let clock = Stopwatch::new();

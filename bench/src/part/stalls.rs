@@ -99,7 +99,9 @@ impl<E> Drop for Watched<'_, E> {
 /// neighbour syncs a file beside `disk`, and `visit` is called on a thread of its own. That must return
 /// once its argument does `true`.
 pub(super) fn measure<N: Wire, F: Echoer>(
-    (pair, plan, disk): (&Pair<'_>, TimedPlan, &Path),
+    pair: &Pair<'_>,
+    plan: TimedPlan,
+    disk: &Path,
     near: impl FnOnce() -> Result<N, BenchError> + Send,
     far: impl FnOnce() -> Result<F, BenchError> + Send,
     visit: impl FnOnce(&dyn Fn() -> bool) -> Result<String, BenchError> + Send,

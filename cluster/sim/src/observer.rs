@@ -257,7 +257,8 @@ impl MemberState {
     /// Creates the counter values for a history that a test makes up.
     #[cfg(test)]
     pub(super) fn new(
-        (role, election): (i64, i64),
+        role: i64,
+        election: i64,
         term: i64,
         commit_position: i64,
         service: ServiceState,

@@ -59,8 +59,8 @@ impl Agent for StrayRecorder {
         let (aeron, now) = (&self.aeron, cycle.now);
         cycle.wake.at(now.mono_ns + WAKE_NS);
         let Some(recording) = &mut self.recording else {
-            let stream = (CHANNEL, SERVICE_STREAM);
-            let begun = SnapshotRecording::begin(aeron, &self.archive, stream, None, now);
+            let begun =
+                SnapshotRecording::begin(aeron, &self.archive, CHANNEL, SERVICE_STREAM, None, now);
             self.recording = Some(begun.map_err(Fault::stop)?);
             return Ok(WorkStatus::Worked(1));
         };

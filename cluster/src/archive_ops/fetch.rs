@@ -48,7 +48,8 @@ impl Fetch {
     pub(crate) const fn new(
         archive_id: i64,
         origin: Origin,
-        (recording_id, to): (i64, Option<i64>),
+        recording_id: i64,
+        to: Option<i64>,
         timeout_ns: i64,
     ) -> Self {
         Self {
@@ -127,8 +128,13 @@ impl Fetch {
         }
         archive.check(&self.order)?;
         let own = self.recording.id();
-        let wanted = (self.recording_id, self.to.unwrap_or(-1));
-        let started = self.origin.ask(&mut self.order, wanted, own, archive)?;
+        let started = self.origin.ask(
+            &mut self.order,
+            self.recording_id,
+            self.to.unwrap_or(-1),
+            own,
+            archive,
+        )?;
         if let Some(replication_id) = started {
             for signal in archive.take_signals_of(replication_id, self.origin.member_id) {
                 if signal.recording_id >= 0 {

@@ -256,7 +256,7 @@ impl ArchiveLink {
         recording_id: i64,
         stream_id: i32,
     ) -> Result<Poll<Option<RecordingInfo>>, ArchiveOpError> {
-        self.find_from(request, recording_id, (ANY_CHANNEL, stream_id))
+        self.find_from(request, recording_id, ANY_CHANNEL, stream_id)
     }
 
     /// Finds the first recording of a stream that has at least this id, and whose channel contains
@@ -265,7 +265,8 @@ impl ArchiveLink {
         &mut self,
         request: &mut Request,
         recording_id: i64,
-        (fragment, stream_id): (&str, i32),
+        fragment: &str,
+        stream_id: i32,
     ) -> Result<Poll<Option<RecordingInfo>>, ArchiveOpError> {
         self.list(request, |session| {
             session.list_recordings_for_uri(recording_id, 1, fragment, stream_id)

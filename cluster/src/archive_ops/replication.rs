@@ -99,7 +99,8 @@ impl Origin {
     pub(crate) fn ask(
         &self,
         order: &mut Order,
-        (recording_id, to): (i64, i64),
+        recording_id: i64,
+        to: i64,
         own: Option<i64>,
         archive: &mut ArchiveLink,
     ) -> Result<Option<i64>, ArchiveOpError> {

@@ -136,7 +136,8 @@ impl Retention {
     pub(crate) fn begin(
         &mut self,
         log: &RecordingLog,
-        (kept, services): (usize, usize),
+        kept: usize,
+        services: usize,
         age: MinimumAge,
     ) {
         let Some(last) = kept.checked_sub(1) else {
@@ -171,14 +172,15 @@ impl Retention {
     pub(crate) fn poll(
         &mut self,
         archive: &mut ArchiveLink,
-        (log, recording_id): (&mut RecordingLog, Option<i64>),
+        log: &mut RecordingLog,
+        recording_id: Option<i64>,
         now_ns: i64,
     ) -> Result<Option<Purged>, ArchiveOpError> {
         // The snapshot may have been invalidated, or the whole log replaced, while the round waited.
         if !self.is_idle() && !self.kept.is_some_and(|at| log.has_snapshot(at)) {
             self.cancel();
         }
-        let polled = self.advance(archive, (log, recording_id), now_ns);
+        let polled = self.advance(archive, log, recording_id, now_ns);
         if polled.is_err() {
             self.step = Step::Rest;
         }
@@ -191,7 +193,8 @@ impl Retention {
     fn advance(
         &mut self,
         archive: &mut ArchiveLink,
-        (log, recording_id): (&mut RecordingLog, Option<i64>),
+        log: &mut RecordingLog,
+        recording_id: Option<i64>,
         now_ns: i64,
     ) -> Result<Option<Purged>, ArchiveOpError> {
         // If an operator started this log from a snapshot, that snapshot is at position 0. Keep it

@@ -160,12 +160,12 @@ impl SnapshotFetch {
     ) -> Result<Option<Fetched>, ArchiveOpError> {
         let parts = self.parts.iter().map(|it| (it.recording_id, None));
         let mut wanted = parts.chain(self.log.map(|(id, end)| (id, Some(end))));
-        let Some(wanted @ (theirs, _)) = wanted.nth(self.complete.len()) else {
+        let Some((theirs, to)) = wanted.nth(self.complete.len()) else {
             return Ok(Some(self.fetched()));
         };
         let copy = self.copy.get_or_insert_with(|| {
             let (archive_id, origin) = (archive.archive_id(), self.origin.clone());
-            let mut copy = Box::new(Fetch::new(archive_id, origin, wanted, self.timeout_ns));
+            let mut copy = Box::new(Fetch::new(archive_id, origin, theirs, to, self.timeout_ns));
             if let Some(recording_id) = copies.own(theirs) {
                 tracing::info!(recording_id, "resuming an interrupted copy");
                 copy.resume(archive_id, recording_id);

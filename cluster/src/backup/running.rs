@@ -113,8 +113,13 @@ impl Backup {
     pub(super) fn new(starting: Starting, connected: Connected, cycle: &mut Cycle<'_>) -> Self {
         let (counters, answers, archive, response_channel) = connected;
         let (contexts, stored) = (starting.contexts, starting.stored);
-        let members = (contexts.backup.endpoints(), starting.known);
-        let mut sources = Sources::new(answers, response_channel, members, cycle.rng);
+        let mut sources = Sources::new(
+            answers,
+            response_channel,
+            contexts.backup.endpoints(),
+            starting.known,
+            cycle.rng,
+        );
         sources.seeks_seed = stored.log().snapshot().is_none() && !contexts.begins_at_snapshot();
         let longest_ns = contexts.backup.cool_down_interval.0;
         Self {
@@ -300,9 +305,9 @@ impl Backup {
                 Some(answer) => {
                     let endpoint = self.sources.endpoint();
                     self.watch.on_report(answer.report, now_ns);
-                    let response = read(answer.info, answer.committed)
+                    let (source, offer) = read(answer.info, answer.committed)
                         .map_err(|why| BackupError::Answer { endpoint, why })?;
-                    self.choose(response, cycle)?
+                    self.choose(source, offer, cycle)?
                 }
                 None => Step::Query,
             },
@@ -423,7 +428,8 @@ impl Backup {
     /// Chooses the next step from a member's backup response.
     fn choose(
         &mut self,
-        (source, offer): (Source, Option<Offer>),
+        source: Source,
+        offer: Option<Offer>,
         cycle: &mut Cycle<'_>,
     ) -> Result<Step, BackupError> {
         let wanted = self.contexts.backup.source_type;

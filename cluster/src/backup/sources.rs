@@ -112,7 +112,8 @@ impl Sources {
     pub(super) fn new(
         answers: Subscription,
         response_channel: String,
-        (mut configured, known): (Vec<String>, KnownMembers),
+        mut configured: Vec<String>,
+        known: KnownMembers,
         rng: &mut Rng,
     ) -> Self {
         rng.shuffle(&mut configured);

@@ -132,7 +132,7 @@ impl StoredCopy {
         let kept = ctx.contexts.backup.snapshots_kept;
         let log_time = (self.log.snapshots(0).first()).map_or(0, |newest| newest.at.timestamp);
         let age = ctx.contexts.module.minimum_age(ctx.now, log_time);
-        self.retention.begin(&self.log, (kept, 0), age);
+        self.retention.begin(&self.log, kept, 0, age);
         // A round begins only once that many snapshots are known to be on disk.
         let settled = if self.retention.is_idle() { 0 } else { kept };
         (self.former).expire(kept, settled, &self.log, &mut self.store);
@@ -141,11 +141,13 @@ impl StoredCopy {
     /// Deletes unreferenced recordings, and purges data beyond the retention limit.
     pub(super) fn tidy(&mut self, ctx: &mut CopyContext<'_>, faults: &mut Vec<BackupError>) {
         let now_ns = ctx.now.mono_ns;
-        let polled = self.store.poll(ctx.archive, (&self.log, true), now_ns);
+        let polled = self.store.poll(ctx.archive, &self.log, true, now_ns);
         faults.extend(polled.err().map(Into::into));
         let recording_id = self.log.recording_id();
-        let log = (&mut *self.log, recording_id);
-        match self.retention.poll(ctx.archive, log, now_ns) {
+        match self
+            .retention
+            .poll(ctx.archive, &mut self.log, recording_id, now_ns)
+        {
             Ok(None) => {}
             Ok(Some(Purged { log_start, files })) => {
                 tracing::info!(log_position = log_start, files, "purged its log");

@@ -198,7 +198,7 @@ impl ModuleFiles {
         log_position: i64,
     ) {
         self.state
-            .propose(ticket, candidate_term, (timestamp, log_position));
+            .propose(ticket, candidate_term, timestamp, log_position);
         self.votes.set(self.state.synced_votes());
     }
 

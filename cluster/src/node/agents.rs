@@ -159,7 +159,8 @@ fn is_encryption_off(settings: &NodeSettings) -> bool {
 pub(crate) fn archive(
     settings: &NodeSettings,
     environment: &mut Environment,
-    (before, access_control): (Predecessors, AccessControl),
+    before: Predecessors,
+    access_control: AccessControl,
     send_hold: Option<SendHold>,
     owner: SharedIdentity,
 ) -> Result<((Agents, MarkRelay), Option<RepairLink>), NodeError> {
@@ -241,9 +242,14 @@ pub(crate) fn module(
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
     let spec = context.mark(&settings.aeron_dir(), archive.control_stream_id);
-    let owners = (environment.me, start.before);
     let page_size = aeron.file_page_size();
-    let mut mark = ClusterMark::create(&spec, page_size, &*environment.names, owners)?;
+    let mut mark = ClusterMark::create(
+        &spec,
+        page_size,
+        &*environment.names,
+        environment.me,
+        start.before,
+    )?;
     let relay = mark.relay();
     let mut archive = ArchiveLogin::new(archive);
     archive.set_credentials(start.credentials.to_archives.clone());
@@ -293,11 +299,16 @@ pub(super) fn backup(
     };
     let directories = Directories::new(&context.dir, archive_directory);
     let found = Found::read(&*environment.disk, directories).map_err(ModuleError::from)?;
-    let owners = (environment.me, start.before);
     let page_size = aeron.file_page_size();
     // Create the mark file first. That fails if the directory belongs to a member, whose other
     // files must not be touched.
-    let mut mark = ClusterMark::create(&spec, page_size, &*environment.names, owners)?;
+    let mut mark = ClusterMark::create(
+        &spec,
+        page_size,
+        &*environment.names,
+        environment.me,
+        start.before,
+    )?;
     let relay = mark.relay();
     let (kept, random) = (found.record.clone(), draw(environment));
     let record = (found.write(&mut *environment.disk, kept, random)).map_err(ModuleError::from)?;
@@ -335,9 +346,14 @@ pub(crate) fn service(
     let (settings, environment) = (start.settings, start.environment);
     let (client_role, role) = service_roles(context.service_id);
     let spec = mark_spec(&context, &settings.aeron_dir());
-    let owners = (environment.me, start.before);
     let page_size = aeron.file_page_size();
-    let mut mark = ClusterMark::create(&spec, page_size, &*environment.names, owners)?;
+    let mut mark = ClusterMark::create(
+        &spec,
+        page_size,
+        &*environment.names,
+        environment.me,
+        start.before,
+    )?;
     if !service.is_built_in() {
         mark.set_own_service();
     }

@@ -259,15 +259,21 @@ impl NodeBuilder {
         self.add_flushes();
         let given = mem::take(&mut self.security.archive);
         let users = settings.archive.access.users.as_deref();
-        let its = (before, self.with_users(given, "archive", users)?);
+        let access_control = self.with_users(given, "archive", users)?;
         let (hold, owner) = (self.send_hold.take(), self.archive_owner.clone());
-        let (made, repair) =
-            agents::archive(&settings.filled(), &mut self.environment, its, hold, owner)?;
+        let ((made, relay), repair) = agents::archive(
+            &settings.filled(),
+            &mut self.environment,
+            before,
+            access_control,
+            hold,
+            owner,
+        )?;
         self.repair = repair;
         if let Some(watch) = &mut self.data_watch {
             watch.add(&settings.archive.storage.dir);
         }
-        self.add_marked(made);
+        self.add_marked(made, relay);
         Ok(())
     }
 
@@ -454,8 +460,8 @@ impl NodeBuilder {
             repair: self.repair.take(),
         };
         let start = self.component_start(settings, before);
-        let made = agents::module(start, connected, files, access_control, links)?;
-        self.add_marked(made);
+        let (made, relay) = agents::module(start, connected, files, access_control, links)?;
+        self.add_marked(made, relay);
         self.agents.extend(admin);
         if let Some(watch) = &mut self.data_watch {
             self.loss_note = Some(watch.add_member(&settings.cluster.context.dir));
@@ -483,11 +489,11 @@ impl NodeBuilder {
         let connected = self.connect(settings, &name)?;
         let archive_directory = self.archive_directory.clone();
         let start = self.component_start(settings, before);
-        let made = agents::backup(start, connected, archive_directory.as_deref())?;
+        let (made, relay) = agents::backup(start, connected, archive_directory.as_deref())?;
         if let Some(watch) = &mut self.data_watch {
             watch.add(&settings.cluster.context.dir);
         }
-        self.add_marked(made);
+        self.add_marked(made, relay);
         Ok(())
     }
 
@@ -579,9 +585,9 @@ impl NodeBuilder {
         let connected = self.connect(settings, &context.name())?;
         let applied_position = self.own_member.add_service();
         let start = self.component_start(settings, before);
-        let made = agents::service(start, connected, context, service, applied_position)?;
+        let (made, relay) = agents::service(start, connected, context, service, applied_position)?;
         self.single_read.add_service();
-        self.add_marked(made);
+        self.add_marked(made, relay);
         Ok(())
     }
 
@@ -600,7 +606,7 @@ impl NodeBuilder {
     }
 
     /// Adds a component's agents, and the relay that carries its heartbeat to its mark file.
-    fn add_marked(&mut self, (made, relay): (Agents, MarkRelay)) {
+    fn add_marked(&mut self, made: Agents, relay: MarkRelay) {
         self.agents.extend(made);
         self.marks.push(relay);
     }
@@ -642,7 +648,7 @@ impl NodeBuilder {
 
     /// Locks a directory until the node stops, and returns the previous holders of the lock.
     fn hold(&mut self, key: &str, directory: &Path, lock: &str) -> Result<Predecessors, NodeError> {
-        let LockedDirectory { lock, before } = hold(key, (directory, lock), &mut self.environment)?;
+        let LockedDirectory { lock, before } = hold(key, directory, lock, &mut self.environment)?;
         self.locks.extend(lock);
         Ok(before)
     }

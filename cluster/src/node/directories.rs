@@ -66,7 +66,8 @@ impl Role {
 /// names `key`, the setting that the directory comes from.
 pub(super) fn hold(
     key: &str,
-    (directory, lock_name): (&Path, &str),
+    directory: &Path,
+    lock_name: &str,
     environment: &mut Environment,
 ) -> Result<LockedDirectory, NodeError> {
     let refused = |cause| unusable(key, directory, &cause);

@@ -208,7 +208,7 @@ pub(super) fn check_driver(
     }
     let directory = settings.aeron_dir();
     let announced = announcement(&builder.environment, &directory, is_own)?;
-    compare((section, &default_peers(settings)), announced, &directory)
+    compare(section, &default_peers(settings), announced, &directory)
 }
 
 /// Checks that the running driver in `directory` protects its traffic as the `TARANIS_ENCRYPTION`
@@ -224,7 +224,7 @@ pub(crate) fn check_driver_against_variables(directory: &Path) -> Result<(), Nod
         return Ok(());
     }
     let announced = announcement(&Environment::of_system(), directory, false)?;
-    compare((&section, &section.peers), announced, directory)
+    compare(&section, &section.peers, announced, directory)
 }
 
 /// Reads the announcement of the driver in `directory`. A driver makes it after clients can attach,
@@ -255,7 +255,8 @@ fn announcement(
 /// Refuses a driver that does less than the section demands. `prefer` accepts plain traffic anyway,
 /// so it only warns.
 fn compare(
-    (section, peers): (&EncryptionSection, &Peers),
+    section: &EncryptionSection,
+    peers: &Peers,
     announced: Option<Announcement>,
     directory: &Path,
 ) -> Result<(), NodeError> {

@@ -126,7 +126,7 @@ impl SettingsFlags {
             .collect::<Result<Vec<_>, _>>()
             .map_err(|error| NodeError::Settings(vec![error]))?;
         if let Some(dir) = &self.dir {
-            flags.push(Flag::named("--dir", ("driver", "dir"), dir));
+            flags.push(Flag::named("--dir", "driver", "dir", dir));
         }
         Ok(flags)
     }

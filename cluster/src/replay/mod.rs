@@ -143,7 +143,7 @@ impl<S: ClusteredService> Replay<S> {
         self.position = event.position;
         let (service, sandbox) = (&mut self.service, &mut self.sandbox);
         self.container
-            .apply((entry, event.position), service, sandbox)?;
+            .apply(entry, event.position, service, sandbox)?;
         let outputs = self.container.outputs();
         Ok(Some(Step { event, outputs }))
     }

@@ -337,7 +337,7 @@ impl ServiceContainer {
             };
             return self.finish_start(running, Err(CallbackFailure::Failed(unnamed)), cycle);
         };
-        match SnapshotReplay::begin(&self.aeron, &archive, (recording, None), cycle.now) {
+        match SnapshotReplay::begin(&self.aeron, &archive, recording, None, cycle.now) {
             Ok(replay) => Ok((Stage::Loading(Box::new(Loading::new(running, replay))), 1)),
             Err(error) => {
                 self.finish_start(running, Err(CallbackFailure::Failed(error.into())), cycle)

@@ -69,7 +69,7 @@ impl Dispatch<'_> {
         match LogEvent::decode_fast(event) {
             Ok(LogEvent::SessionMessage(message)) => {
                 let (id, timestamp) = (message.header.cluster_session_id, message.header.timestamp);
-                self.on_message(id, (position, timestamp), message.payload)?;
+                self.on_message(id, position, timestamp, message.payload)?;
                 self.lap(position, id, 1);
                 Ok(self.next_action())
             }
@@ -102,7 +102,7 @@ impl Dispatch<'_> {
             sessions.begin_pack(id, &mut sending);
         }
         for (request, position) in pack.requests(end) {
-            self.on_message(id, (position, timestamp), request)?;
+            self.on_message(id, position, timestamp, request)?;
         }
         self.lap(end, id, count);
         Ok(self.next_action())
@@ -133,12 +133,13 @@ impl Dispatch<'_> {
     fn on_message(
         &mut self,
         id: i64,
-        (position, timestamp): (i64, i64),
+        position: i64,
+        timestamp: i64,
         message: &[u8],
     ) -> Result<(), CallbackFailure> {
         let state = &mut *self.state;
         self.safeguards
-            .enter(state, (position, timestamp), self.service);
+            .enter(state, position, timestamp, self.service);
         let session = state.on_message(id).then(|| ClientSession::of(id));
         let mismatch = self.safeguards.mismatch(state, id, Exchange::Requests);
         state.apply(self.peers, "on_session_message", session, |cluster| {
@@ -172,7 +173,7 @@ impl Dispatch<'_> {
     ) -> Result<(), CallbackFailure> {
         let state = &mut *self.state;
         self.safeguards
-            .enter(state, (position, event.timestamp), self.service);
+            .enter(state, position, event.timestamp, self.service);
         self.safeguards.await_record(state, self.service);
         let id = event.cluster_session_id;
         if !state.open_session(event) {
@@ -192,7 +193,7 @@ impl Dispatch<'_> {
     ) -> Result<(), CallbackFailure> {
         let state = &mut *self.state;
         self.safeguards
-            .enter(state, (position, event.timestamp), self.service);
+            .enter(state, position, event.timestamp, self.service);
         self.safeguards.await_record(state, self.service);
         let (id, reason) = (event.cluster_session_id, event.close_reason);
         if !state.remove_session(id) {
@@ -208,7 +209,7 @@ impl Dispatch<'_> {
     fn on_timer(&mut self, event: &TimerEvent, position: i64) -> Result<(), CallbackFailure> {
         let state = &mut *self.state;
         self.safeguards
-            .enter(state, (position, event.timestamp), self.service);
+            .enter(state, position, event.timestamp, self.service);
         state.apply(self.peers, "on_timer_event", None, |cluster| {
             self.service
                 .on_timer_event(cluster, event.correlation_id, event.timestamp)
@@ -227,7 +228,7 @@ impl Dispatch<'_> {
         ensure_supported(self.service, format.version, event.log_position)?;
         state.begin_term(event);
         self.safeguards
-            .enter(state, (event.log_position, event.timestamp), self.service);
+            .enter(state, event.log_position, event.timestamp, self.service);
         state.set_format(format);
         if is_mark(event) {
             // No callback tells the service of it.
@@ -257,11 +258,8 @@ impl Dispatch<'_> {
 
     fn on_action(&mut self, request: &ClusterActionRequest) -> Action {
         let state = &mut *self.state;
-        self.safeguards.enter(
-            state,
-            (request.log_position, request.timestamp),
-            self.service,
-        );
+        self.safeguards
+            .enter(state, request.log_position, request.timestamp, self.service);
         let is_for_us = request.flags & ACTION_ON_STANDBY == 0;
         if request.action != ClusterAction::Snapshot || !is_for_us {
             return self.next_action();

@@ -76,7 +76,8 @@ impl OfflineContainer {
     #[inline]
     pub(crate) fn apply(
         &mut self,
-        (entry, position): (&[u8], i64),
+        entry: &[u8],
+        position: i64,
         service: &mut dyn ClusteredService,
         peers: &mut dyn PeerRunner,
     ) -> Result<(), ContainerError> {
@@ -130,7 +131,7 @@ impl OfflineContainer {
             time_unit: convention.time_unit,
             app_version: LogFormat::of_version(version).mark(convention.app_version),
         };
-        self.apply((&event.to_vec(), event.log_position), service, peers)
+        self.apply(&event.to_vec(), event.log_position, service, peers)
     }
 
     /// Returns what the service has sent for the last entry.

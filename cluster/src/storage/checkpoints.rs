@@ -151,25 +151,36 @@ impl CheckpointFile {
             .max_by_key(|it| it.place())
     }
 
-    /// Returns a service's first checkpoint at or after a place.
-    pub(crate) fn first_from(&self, service_id: i32, place: (i64, i64)) -> Option<&Checkpoint> {
-        self.all_from(service_id, place).next()
+    /// Returns a service's first checkpoint at or after a [place](Checkpoint::place).
+    pub(crate) fn first_from(
+        &self,
+        service_id: i32,
+        timestamp: i64,
+        position: i64,
+    ) -> Option<&Checkpoint> {
+        self.all_from(service_id, timestamp, position).next()
     }
 
-    fn all_from(&self, service_id: i32, place: (i64, i64)) -> impl Iterator<Item = &Checkpoint> {
-        let later = (service_id, place)..=(service_id, (i64::MAX, i64::MAX));
+    fn all_from(
+        &self,
+        service_id: i32,
+        timestamp: i64,
+        position: i64,
+    ) -> impl Iterator<Item = &Checkpoint> {
+        let later = (service_id, (timestamp, position))..=(service_id, (i64::MAX, i64::MAX));
         self.by_place.range(later).map(|(_, it)| &it.1)
     }
 
     /// Returns whether a replay that has come to a checkpoint has yet to meet a digest of that service's state.
     pub(crate) fn has_state_after(&self, own: &Checkpoint) -> bool {
-        let mut later = series_of(own.service_id).flat_map(|it| self.all_from(it, own.place()));
+        let mut later =
+            series_of(own.service_id).flat_map(|it| self.all_from(it, own.timestamp, own.position));
         later.any(|it| it.covers_state() && key_of(it) != key_of(own))
     }
 
     /// Returns the series in which no majority has agreed with this member, each with the log position.
     pub(crate) fn disputes(&self) -> impl Iterator<Item = (i32, i64)> {
-        let all = self.all_from(DISPUTE, (i64::MIN, i64::MIN));
+        let all = self.all_from(DISPUTE, i64::MIN, i64::MIN);
         all.filter_map(|it| Some((it.timestamp.try_into().ok()?, it.position)))
     }
 
@@ -323,7 +334,7 @@ mod tests {
         }
         file.add(of_second(0));
         assert_eq!(file.by_place.len(), SLOTS as usize);
-        let oldest = file.first_from(0, (0, 0)).unwrap();
+        let oldest = file.first_from(0, 0, 0).unwrap();
         assert_eq!(oldest.position, of_second(2).position + 32);
     }
 }

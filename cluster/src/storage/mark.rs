@@ -112,7 +112,8 @@ impl ClusterMark {
         spec: &MarkSpec,
         page_size: usize,
         names: &dyn RegionSource,
-        (owner, previous): (Owner, Predecessors),
+        owner: Owner,
+        previous: Predecessors,
     ) -> Result<Self, ClusterMarkError> {
         let activation = Activation {
             owner,
@@ -424,7 +425,7 @@ mod tests {
             pid: 1,
             start_ms: Now::read().epoch_ms(),
         };
-        ClusterMark::create(&spec, 4096, &FileRegions, (owner, Predecessors::default()))
+        ClusterMark::create(&spec, 4096, &FileRegions, owner, Predecessors::default())
     }
 
     /// A link to a mark file in another directory blocks a new owner while that file's owner is

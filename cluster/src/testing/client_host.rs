@@ -59,7 +59,7 @@ struct HostedSession {
 }
 
 impl ClientHost {
-    pub(super) fn new(aeron: Aeron, (commands, news): (Receiver<Command>, Sender<News>)) -> Self {
+    pub(super) fn new(aeron: Aeron, commands: Receiver<Command>, news: Sender<News>) -> Self {
         Self {
             aeron,
             commands,
@@ -121,7 +121,7 @@ impl Agent for ClientHost {
         };
         for (index, session) in self.sessions.iter_mut().enumerate() {
             if let Some(session) = session {
-                session.poll(index, (&self.aeron, now), &mut tell);
+                session.poll(index, &self.aeron, now, &mut tell);
             }
         }
         self.own.retain_mut(|client| {
@@ -140,7 +140,7 @@ impl Agent for ClientHost {
 }
 
 impl HostedSession {
-    fn poll(&mut self, index: usize, (aeron, now): (&Aeron, Now), tell: &mut impl FnMut(News)) {
+    fn poll(&mut self, index: usize, aeron: &Aeron, now: Now, tell: &mut impl FnMut(News)) {
         let polled = self.cluster_client.poll(aeron, now, |event| {
             if let ClientEvent::Message { payload, .. } = event {
                 tell(News::Message(index, payload.to_vec()));

@@ -48,13 +48,14 @@ impl Questions {
         has_new
     }
 
-    /// Asks the queries of the test, and those of the sessions that are open. `at` is the log position
-    /// and the time of the service's state.
+    /// Asks the queries of the test, and those of the sessions that are open. `log_position` and
+    /// `time` are those of the service's state.
     pub(super) fn ask(
         &self,
         service: &dyn ClusteredService,
         cluster: &Cluster<'_>,
-        (log_position, time): (i64, i64),
+        log_position: i64,
+        time: i64,
     ) -> Vec<Answer> {
         let ask = |question: &Question| {
             let mut query = Query::new(&question.bytes);

@@ -93,15 +93,19 @@ impl<S: ClusteredService> Recorder<S> {
     fn apply(
         &mut self,
         cluster: &mut Cluster<'_>,
-        (subject, event): (&'static str, String),
+        subject: &'static str,
+        event: String,
         callback: impl FnOnce(&mut S, &mut Cluster<'_>) -> Result<(), ServiceError>,
     ) -> Result<(), ServiceError> {
         if self.links.questions.receive() {
             // This event could overwrite what a new query has read.
             let mut record = self.record(cluster, "queries", "the last event".to_owned());
-            record.position = self.state_at.0;
-            let at = self.state_at;
-            record.answers = self.links.questions.ask(&self.service, cluster, at);
+            let (position, time) = self.state_at;
+            record.position = position;
+            record.answers = self
+                .links
+                .questions
+                .ask(&self.service, cluster, position, time);
             report(&self.links.notes, Note::Record(record));
         }
         self.state_at = (cluster.log_position(), cluster.time());
@@ -169,8 +173,12 @@ impl<S: ClusteredService> Recorder<S> {
         } else {
             (record.state, record.digest) = self.state(cluster);
         }
-        let at = (cluster.log_position(), cluster.time());
-        record.answers = self.links.questions.ask(&self.service, cluster, at);
+        record.answers = self.links.questions.ask(
+            &self.service,
+            cluster,
+            cluster.log_position(),
+            cluster.time(),
+        );
         record
     }
 
@@ -198,7 +206,7 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
         timestamp: i64,
     ) -> Result<(), ServiceError> {
         let event = format!("the opening of session {}", session.id());
-        self.apply(cluster, ("open", event), |service, cluster| {
+        self.apply(cluster, "open", event, |service, cluster| {
             service.on_session_open(cluster, session, timestamp)
         })
     }
@@ -211,7 +219,7 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
         reason: CloseReason,
     ) -> Result<(), ServiceError> {
         let event = format!("the closing of session {}", session.id());
-        self.apply(cluster, ("close", event), |service, cluster| {
+        self.apply(cluster, "close", event, |service, cluster| {
             service.on_session_close(cluster, session, timestamp, reason)
         })
     }
@@ -225,7 +233,7 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
     ) -> Result<(), ServiceError> {
         let sender = session.map_or_else(|| "the service".to_owned(), |_| "a client".to_owned());
         let event = format!("the message {} from {sender}", quoted(message, 0));
-        self.apply(cluster, ("message", event), |service, cluster| {
+        self.apply(cluster, "message", event, |service, cluster| {
             service.on_session_message(cluster, session, timestamp, message)
         })
     }
@@ -237,7 +245,7 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
         timestamp: i64,
     ) -> Result<(), ServiceError> {
         let event = format!("the expiry of timer {correlation_id}");
-        self.apply(cluster, ("timer", event), |service, cluster| {
+        self.apply(cluster, "timer", event, |service, cluster| {
             service.on_timer_event(cluster, correlation_id, timestamp)
         })
     }
@@ -248,7 +256,7 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
         term: &NewLeadershipTermEvent,
     ) -> Result<(), ServiceError> {
         let event = format!("the start of term {}", term.leadership_term_id);
-        self.apply(cluster, ("term", event), |service, cluster| {
+        self.apply(cluster, "term", event, |service, cluster| {
             service.on_new_leadership_term_event(cluster, term)
         })
     }
@@ -259,7 +267,7 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
         previous: u16,
     ) -> Result<(), ServiceError> {
         let event = format!("the activation of version {}", cluster.version());
-        self.apply(cluster, ("version", event), |service, cluster| {
+        self.apply(cluster, "version", event, |service, cluster| {
             service.on_version_change(cluster, previous)
         })
     }

@@ -104,8 +104,8 @@ impl Testbed {
         let simulation = &mut cluster.simulation;
         let mut client_machine = Machine::new(simulation, "clients", CLIENT);
         let (driver, client_context) = settings::clients(&setup.members[0]);
-        let (clients, channels) = Clients::new();
-        let host = |aeron| ClientHost::new(aeron, channels);
+        let (clients, (commands, news)) = Clients::new();
+        let host = |aeron| ClientHost::new(aeron, commands, news);
         let started = client_machine.start_client(simulation, &driver, "clients", host);
         started.map_err(|error| usage(error.to_string()))?;
         Ok(Self {

@@ -18,6 +18,8 @@ use taranis_transport::{
     counters::type_id,
 };
 
+use crate::harness::DataDirs;
+
 /// The state of a backup that has caught up and follows the live log.
 const BACKING_UP: i64 = 5;
 
@@ -160,8 +162,8 @@ impl BackupNode {
     }
 
     /// Replaces a node's archive and cluster directories with copies of the backup's.
-    pub(crate) fn restore(&self, node: (&Path, &Path)) {
-        restore((&self.archive_dir(), &self.cluster_dir()), node);
+    pub(crate) fn restore(&self, node: &DataDirs) {
+        restore(&DataDirs::under(self.disk.path()), node);
     }
 }
 
@@ -183,8 +185,8 @@ pub(crate) fn counter_of(driver: &Path, pid: u32, wanted: i32) -> Option<i64> {
 }
 
 /// Replaces an archive directory and a cluster directory with copies of the pair in `from`.
-pub(crate) fn restore(from: (&Path, &Path), to: (&Path, &Path)) {
-    for (from, to) in [(from.0, to.0), (from.1, to.1)] {
+pub(crate) fn restore(from: &DataDirs, to: &DataDirs) {
+    for (from, to) in [(&from.archive, &to.archive), (&from.cluster, &to.cluster)] {
         let _ = fs::remove_dir_all(to);
         fs::create_dir_all(to).unwrap();
         // The directory is missing if the backup was always killed before it had started.

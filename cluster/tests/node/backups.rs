@@ -1,7 +1,7 @@
 //! Tests that back up a Taranis cluster and restore members from the backup (09 §18). Client
 //! messages are bids to the example auction service.
 
-use std::{fs, thread, time::Duration};
+use std::{fs, ops::RangeInclusive, thread, time::Duration};
 
 use taranis_runtime::testing::FreshDir;
 use taranis_transport::counters::type_id;
@@ -9,14 +9,14 @@ use taranis_transport::counters::type_id;
 use crate::{
     backup_node::{BackupNode, restore},
     bidder::Bidder,
-    harness::{LONG_TIMEOUTS, Nodes},
+    harness::{DataDirs, LONG_TIMEOUTS, Nodes},
     logins::USERS,
     purged_logs,
     restart::restart_all,
     snapshots::{run_admin_command, take_snapshot, taken},
 };
 
-const SIZES: (usize, usize) = (400, 1_200);
+const SIZES: RangeInclusive<usize> = 400..=1_200;
 const SOME: usize = 300;
 const ALL: [usize; 3] = [0, 1, 2];
 
@@ -60,7 +60,7 @@ fn a_cluster_that_has_lost_everything_is_restored_from_its_backup() {
     backup.terminate();
     for id in ALL {
         nodes.kill(id);
-        backup.restore((&nodes.archive_dir(id), &nodes.cluster_dir(id)));
+        backup.restore(&nodes.data_dirs(id));
     }
     for id in ALL {
         nodes.start_node(id);
@@ -99,7 +99,7 @@ fn a_member_starts_from_a_backup_that_was_killed_again_and_again() {
         if round % 4 == 0 {
             let id = (nodes.await_leader() + 1) % 3;
             nodes.kill(id);
-            backup.restore((&nodes.archive_dir(id), &nodes.cluster_dir(id)));
+            backup.restore(&nodes.data_dirs(id));
             nodes.start_node(id);
             bidder.await_more(&nodes, SOME);
             bidder.hold_and_compare(&nodes);
@@ -159,7 +159,7 @@ fn a_backup_that_is_behind_a_purge_starts_over_and_follows_the_current_leader() 
     backup.terminate();
     for id in ALL {
         nodes.kill(id);
-        backup.restore((&nodes.archive_dir(id), &nodes.cluster_dir(id)));
+        backup.restore(&nodes.data_dirs(id));
     }
     for id in ALL {
         nodes.start_node(id);
@@ -204,7 +204,7 @@ fn only_an_authenticated_backup_can_copy_members_that_have_users() {
     backup.await_position(committed(&nodes));
     backup.terminate();
     nodes.kill(0);
-    backup.restore((&nodes.archive_dir(0), &nodes.cluster_dir(0)));
+    backup.restore(&nodes.data_dirs(0));
     nodes.start_node(0);
     nodes.await_first_leader();
     let log = nodes.log(0);
@@ -222,7 +222,7 @@ fn a_backup_keeps_its_copy_if_its_cluster_was_restored_from_an_older_backup() {
     let bidder = Bidder::start("backup-older", &nodes, SIZES);
     let mut backup = backup_of("backup-older", &nodes, &[]);
     let fresh = FreshDir::on_disk("backup-older-copy");
-    let older = (fresh.join("archive"), fresh.join("cluster"));
+    let older = DataDirs::under(fresh.path());
     for is_first in [true, false] {
         bidder.await_more(&nodes, SOME);
         take_snapshot(&nodes, &ALL, taken(&nodes, 0));
@@ -231,7 +231,7 @@ fn a_backup_keeps_its_copy_if_its_cluster_was_restored_from_an_older_backup() {
         backup.await_position(committed(&nodes));
         backup.terminate();
         if is_first {
-            backup.restore((&older.0, &older.1));
+            backup.restore(&older);
             backup.start_again();
             bidder.resume();
         }
@@ -240,8 +240,7 @@ fn a_backup_keeps_its_copy_if_its_cluster_was_restored_from_an_older_backup() {
     drop(bidder);
     for id in ALL {
         nodes.kill(id);
-        let node = (&*nodes.archive_dir(id), &*nodes.cluster_dir(id));
-        restore((&older.0, &older.1), node);
+        restore(&older, &nodes.data_dirs(id));
     }
     for id in ALL {
         nodes.start_node(id);
@@ -258,7 +257,7 @@ fn a_backup_keeps_its_copy_if_its_cluster_was_restored_from_an_older_backup() {
     backup.terminate();
     for id in ALL {
         nodes.kill(id);
-        backup.restore((&nodes.archive_dir(id), &nodes.cluster_dir(id)));
+        backup.restore(&nodes.data_dirs(id));
     }
     for id in ALL {
         nodes.start_node(id);

@@ -2,7 +2,7 @@
 //! implementations are restored from the backups (09 §18; check 25). Client messages are bids to
 //! the example auction service.
 
-use std::{fs, path::Path};
+use std::{fs, ops::RangeInclusive, path::Path};
 
 use taranis_runtime::testing::{FreshDir, peer::Peer};
 use taranis_transport::counters::type_id;
@@ -11,7 +11,7 @@ use crate::{
     backup_node::{BackupNode, counter_of, restore},
     backups::{committed, members},
     bidder::Bidder,
-    harness::{Nodes, TIMEOUT},
+    harness::{DataDirs, Nodes, TIMEOUT},
     restart::restart_all,
     snapshots::{take_snapshot, taken},
     with_a_java_client::{BIDS, await_line},
@@ -19,7 +19,7 @@ use crate::{
 };
 
 const SOME: usize = 1_000;
-const SIZES: (usize, usize) = (400, 1_200);
+const SIZES: RangeInclusive<usize> = 400..=1_200;
 const ALL: [usize; 3] = [0, 1, 2];
 
 /// Returns the consensus endpoints of all members, separated by commas.
@@ -55,11 +55,10 @@ fn our_cluster_is_restored_from_a_backup_that_aeron_has_taken() {
         (numbers[0] == 5 && numbers[1] >= log_position && numbers[2] >= 1).then_some(())
     });
     java.finish(TIMEOUT).unwrap();
-    let (archive, cluster) = (theirs.join("archive"), theirs.join("cluster"));
+    let backed_up = DataDirs::under(&theirs);
     for id in ALL {
         nodes.kill(id);
-        let node = (&*nodes.archive_dir(id), &*nodes.cluster_dir(id));
-        restore((&archive, &cluster), node);
+        restore(&backed_up, &nodes.data_dirs(id));
     }
     for id in ALL {
         nodes.start_node(id);
@@ -120,18 +119,20 @@ fn aeron_and_taranis_members_start_from_our_backup_of_an_aeron_cluster() {
     service.finish(TIMEOUT).unwrap();
     modules.finish(TIMEOUT).unwrap();
 
-    let (driver, cluster) = (fresh.join("two/0/driver"), fresh.join("two/0/cluster"));
-    let archive = fresh.join("two/0/archive");
-    backup.restore((&archive, &cluster));
+    let (driver, restored) = (
+        fresh.join("two/0/driver"),
+        DataDirs::under(&fresh.join("two/0")),
+    );
+    backup.restore(&restored);
     let mut modules = start("two").unwrap();
     modules.ready(TIMEOUT).unwrap();
-    let mut service = service_on(&driver, &cluster).unwrap();
+    let mut service = service_on(&driver, &restored.cluster).unwrap();
     assert_eq!(service.ready(TIMEOUT).unwrap(), BIDS.to_string());
     await_own(&mut service, 2 * BIDS);
     service.finish(TIMEOUT).unwrap();
     modules.finish(TIMEOUT).unwrap();
 
-    backup.restore((&nodes.archive_dir(0), &nodes.cluster_dir(0)));
+    backup.restore(&nodes.data_dirs(0));
     nodes.start_node(0);
     let mut service = nodes.until("there is a driver", || {
         nodes.counter(0, 0)?;

@@ -4,6 +4,7 @@
 use std::{
     collections::VecDeque,
     fs,
+    ops::RangeInclusive,
     path::PathBuf,
     process::{Child, Command, Stdio},
     sync::{
@@ -130,7 +131,7 @@ struct Shared {
 pub(crate) struct Bidder {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<Bidding>>,
-    sizes: (usize, usize),
+    sizes: RangeInclusive<usize>,
     #[cfg_attr(
         not(feature = "encryption"),
         expect(dead_code, reason = "it must only run")
@@ -139,8 +140,8 @@ pub(crate) struct Bidder {
 }
 
 impl Bidder {
-    /// Starts sending bids of `least` to `most` bytes.
-    pub(crate) fn start(test: &str, nodes: &Nodes, (least, most): (usize, usize)) -> Self {
+    /// Starts sending bids whose lengths in bytes are drawn from `sizes`.
+    pub(crate) fn start(test: &str, nodes: &Nodes, sizes: RangeInclusive<usize>) -> Self {
         let driver = ClientDriver::run(test, nodes.client_command());
         let client = driver.client();
         let shared = Arc::new(Shared::default());
@@ -155,7 +156,7 @@ impl Bidder {
                 ..context(&nodes.ingress_endpoints)
             },
             shared: Arc::clone(&shared),
-            sizes: (least, most),
+            sizes: sizes.clone(),
             to_send: VecDeque::new(),
             sent: 0,
             last_answer_ns: 0,
@@ -163,7 +164,7 @@ impl Bidder {
         Self {
             shared,
             thread: Some(bidding.spawn()),
-            sizes: (least, most),
+            sizes,
             driver,
         }
     }
@@ -238,7 +239,7 @@ impl Bidder {
                 *number, expected,
                 "bid {id}: numbers are given once, without a gap"
             );
-            running_digest = digest(running_digest, *number, bid_id(*id), &bid(*id, self.sizes));
+            running_digest = digest(running_digest, *number, bid_id(*id), &bid(*id, &self.sizes));
         }
         Auction {
             count: by_number.len() as i64,
@@ -267,7 +268,7 @@ impl Bidder {
 
     /// Returns the bytes of the bid with this id.
     pub(crate) fn bytes_of(&self, id: usize) -> Vec<u8> {
-        bid(id, self.sizes)
+        bid(id, &self.sizes)
     }
 }
 
@@ -286,14 +287,14 @@ fn bid_id(id: usize) -> i64 {
 }
 
 /// Returns the encoded bid with this id. Every eighth bid has only zeros after its header.
-fn bid(id: usize, (least, most): (usize, usize)) -> Vec<u8> {
+fn bid(id: usize, sizes: &RangeInclusive<usize>) -> Vec<u8> {
     let mut rng = Rng::with_seed(id as u64 + 1);
     let head = Bid {
         id: bid_id(id),
         customer_id: 1,
         price: rng.i64(1..1_000_000),
     };
-    let mut bytes = head.encode(rng.usize(least..=most));
+    let mut bytes = head.encode(rng.usize(sizes.clone()));
     if !id.is_multiple_of(8) {
         bytes[24..].iter_mut().for_each(|byte| *byte = rng.u8(..));
     }
@@ -304,7 +305,7 @@ struct Bidding {
     client: Client,
     context: ClusterContext,
     shared: Arc<Shared>,
-    sizes: (usize, usize),
+    sizes: RangeInclusive<usize>,
     /// The ids of the bids to send or resend before any new bid.
     to_send: VecDeque<usize>,
     sent: usize,
@@ -434,7 +435,7 @@ impl Bidding {
                 return count;
             }
             let id = self.to_send[0];
-            if session.offer(&bid(id, self.sizes), now).is_err() {
+            if session.offer(&bid(id, &self.sizes), now).is_err() {
                 return count;
             }
             self.to_send.pop_front();

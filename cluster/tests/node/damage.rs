@@ -95,7 +95,7 @@ fn damage_each_file(test: &str, stop: fn(&mut Nodes, usize), mut n: usize) {
     let offsets: usize = env::var("TARANIS_DAMAGE_OFFSETS").map_or(1, |it| it.parse().unwrap());
     let mut nodes = Nodes::start(test, 3, SETTINGS);
     let id = (nodes.await_first_leader() + 1) % 3;
-    let bidder = Bidder::start(test, &nodes, (32, 288));
+    let bidder = Bidder::start(test, &nodes, 32..=288);
     bidder.await_more(&nodes, BIDS);
     take_snapshot(&nodes, &[0, 1, 2], 0);
     bidder.await_more(&nodes, BIDS);
@@ -168,7 +168,7 @@ fn a_scrub_finds_damage_and_the_tools_report_it() {
     let mut nodes = Nodes::configure("damage-scrub", None, 3, SETTINGS);
     (0..3).for_each(|id| start_with(&mut nodes, id, &users.setting("admins")));
     nodes.await_first_leader();
-    let bidder = Bidder::start("damage-scrub", &nodes, (32, 288));
+    let bidder = Bidder::start("damage-scrub", &nodes, 32..=288);
     bidder.await_more(&nodes, 4 * BIDS);
     bidder.hold_and_compare(&nodes);
     drop(bidder);

@@ -14,7 +14,7 @@ use taranis_transport::{client::Client, counters::type_id::COMMIT_POSITION};
 use crate::{
     bid::{Answer, Bid},
     bidder::{ClientDriver, context},
-    harness::{Nodes, TIMEOUT},
+    harness::{DataDirs, Nodes, TIMEOUT},
     snapshots::{run_admin_command, take_snapshot},
     snapshots_with_java::hand_over,
     with_a_java_service::service_on,
@@ -226,14 +226,14 @@ fn aeron_terminates_and_recovers_on_a_log_and_a_snapshot_with_callers() {
     nodes.await_good_end(0);
     drop(service);
 
-    let (archive, cluster) = (nodes.archive_dir(0), nodes.cluster_dir(0));
-    let theirs = archive.with_file_name("theirs");
-    let (their_archive, their_cluster) = (theirs.join("0/archive"), theirs.join("0/cluster"));
-    hand_over((&archive, &cluster), (&their_archive, &their_cluster));
+    let ours = nodes.data_dirs(0);
+    let theirs = ours.archive.with_file_name("theirs");
+    let their_dirs = DataDirs::under(&theirs.join("0"));
+    hand_over(&ours, &their_dirs);
     let arguments = [theirs.to_str().unwrap(), "1"];
     let mut modules = Peer::java("tests/peers/ModulePeer.java", &arguments).unwrap();
     modules.ready(TIMEOUT).unwrap();
-    let mut service = service_on(&theirs.join("0/driver"), &their_cluster).unwrap();
+    let mut service = service_on(&theirs.join("0/driver"), &their_dirs.cluster).unwrap();
     assert_eq!(service.ready(TIMEOUT).unwrap(), "1");
     nodes.until("Aeron's module has replayed the log, and leads", || {
         run_admin_command(&nodes, "snapshot", &theirs.join("0/driver")).ok()

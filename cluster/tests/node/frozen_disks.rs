@@ -89,7 +89,7 @@ fn child_whose_disk_stands_still() {
     nodes.start_node(0);
     assert_eq!(nodes.await_first_leader(), 0);
     outlives_a_pause(&nodes, disk.path());
-    let bidder = Bidder::start("node-frozen", &nodes, (32, 288));
+    let bidder = Bidder::start("node-frozen", &nodes, 32..=288);
     bidder.await_more(&nodes, SOME);
     outlives_a_pause(&nodes, disk.path());
     bidder.await_more(&nodes, SOME);

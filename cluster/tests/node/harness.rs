@@ -127,7 +127,7 @@ impl Nodes {
         let nodes = (0..count).map(|id| {
             let driver_dir = shm.join(format!("driver{id}"));
             let config = disk.join(format!("node{id}.toml"));
-            let text = config_text(id, &members.join("|"), (&driver_dir, disk.path()), more);
+            let text = config_text(id, &members.join("|"), &driver_dir, disk.path(), more);
             let is_on_network = hosts.is_some() || more.iter().any(|(_, it)| it.contains("=224."));
             let first = if is_on_network { UNENCRYPTED } else { "" };
             fs::write(&config, format!("{first}{text}")).unwrap();
@@ -357,6 +357,13 @@ impl Nodes {
     }
 
     /// Returns a node's archive directory.
+    pub(crate) fn data_dirs(&self, id: usize) -> DataDirs {
+        DataDirs {
+            archive: self.archive_dir(id),
+            cluster: self.cluster_dir(id),
+        }
+    }
+
     pub(crate) fn archive_dir(&self, id: usize) -> PathBuf {
         self.nodes[id].config.with_file_name(format!("archive{id}"))
     }
@@ -428,7 +435,8 @@ fn address(hosts: Option<&Hosts>, host: usize) -> String {
 fn config_text(
     id: usize,
     members: &str,
-    (driver, disk): (&Path, &Path),
+    driver: &Path,
+    disk: &Path,
     more: &[(&str, &str)],
 ) -> String {
     let (driver, disk) = (driver.display(), disk.display());
@@ -481,4 +489,20 @@ pub(crate) fn start_child(test: &str, settings: &str) -> Child {
         .stdout(Stdio::piped());
     end_with_this_thread(&mut command);
     command.spawn().unwrap()
+}
+
+/// The two directories in which a node stores its data.
+pub(crate) struct DataDirs {
+    pub(crate) archive: PathBuf,
+    pub(crate) cluster: PathBuf,
+}
+
+impl DataDirs {
+    /// Returns the directories `archive` and `cluster` in `parent`.
+    pub(crate) fn under(parent: &Path) -> Self {
+        Self {
+            archive: parent.join("archive"),
+            cluster: parent.join("cluster"),
+        }
+    }
 }

@@ -7,7 +7,7 @@ use taranis_runtime::testing::until;
 
 use crate::{
     backup_node::{BackupNode, restore},
-    harness::Nodes,
+    harness::{DataDirs, Nodes},
     restart::restart_all,
 };
 
@@ -284,10 +284,7 @@ fn a_backup_refuses_another_cluster_and_restores_one_with_a_new_identity() {
     backup.terminate();
 
     nodes.kill(0);
-    restore(
-        (&archive, &cluster),
-        (&nodes.archive_dir(0), &nodes.cluster_dir(0)),
-    );
+    restore(&DataDirs { archive, cluster }, &nodes.data_dirs(0));
     nodes.start_node(0);
     nodes.await_first_leader();
     let restored = await_identity(&nodes, &[0]);

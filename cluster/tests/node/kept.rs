@@ -14,7 +14,7 @@ use crate::{
     backup_node::restore,
     bid::{Bid, digest},
     bidder::Bidder,
-    harness::{Auction, Nodes, SETTINGS},
+    harness::{Auction, DataDirs, Nodes, SETTINGS},
     hosts::Hosts,
     identity::{record_in, value_in},
     kept_service::PublishingAuction,
@@ -110,10 +110,9 @@ fn recover_released(test: &str, sources: [&str; 3]) {
     let unpacked = nodes.config(0).with_file_name("kept");
     kept::unpack(RELEASED, &unpacked).unwrap();
     for (id, source) in sources.iter().enumerate() {
-        let [archive, cluster] = ["archive", "cluster"].map(|it| unpacked.join(source).join(it));
-        let (to_archive, to_cluster) = (nodes.archive_dir(id), nodes.cluster_dir(id));
-        restore((&archive, &cluster), (&to_archive, &to_cluster));
-        check_released_files(&nodes, &archive, &cluster);
+        let released = DataDirs::under(&unpacked.join(source));
+        restore(&released, &nodes.data_dirs(id));
+        check_released_files(&nodes, &released.archive, &released.cluster);
     }
     (0..3).for_each(|id| nodes.start_node(id));
     let _services = [0, 1, 2].map(|id| TimerProcess::start(&nodes, id));
@@ -132,7 +131,7 @@ fn recover_released(test: &str, sources: [&str; 3]) {
         );
     }
 
-    let bidder = Bidder::start(test, &nodes, (32, 288));
+    let bidder = Bidder::start(test, &nodes, 32..=288);
     bidder.await_more(&nodes, 100);
     bidder.hold(&nodes);
     let count = RELEASED_BIDS.count + i64::try_from(bidder.answered()).unwrap();
@@ -233,11 +232,7 @@ fn members_keep_the_roster_the_version_and_the_output_of_957d1fb2() {
     let major_version = |nodes: &Nodes, id| read(nodes, id, "node-state.dat")[2];
     let incarnations = [0, 1, 2].map(|id| {
         let from = unpacked.join(format!("node{id}"));
-        let to = (nodes.archive_dir(id), nodes.cluster_dir(id));
-        restore(
-            (&from.join("archive"), &from.join("cluster")),
-            (&to.0, &to.1),
-        );
+        restore(&DataDirs::under(&from), &nodes.data_dirs(id));
         assert_eq!(major_version(&nodes, id), 0);
         let before = incarnation(&nodes, id);
 

@@ -1,7 +1,7 @@
 //! Tests that kill nodes while a client sends bids to the example auction service (09 §11, §13). No
 //! answered bid may be lost, and all nodes must apply the bids in the same order.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 use crate::{
     bidder::{Bidder, sees_no_progress},
@@ -10,7 +10,7 @@ use crate::{
 
 /// The number of bids that are answered before and after each kill.
 const SOME: usize = 400;
-const SIZES: (usize, usize) = (32, 288);
+const SIZES: RangeInclusive<usize> = 32..=288;
 
 fn follower_of(leader: usize) -> usize {
     (leader + 1) % 3
@@ -28,7 +28,7 @@ pub(crate) fn kill_one(nodes: &mut Nodes, bidder: &Bidder, id: usize) {
 }
 
 /// Kills two nodes, and checks that no bid is answered until one of them is restarted.
-fn kill_two(nodes: &mut Nodes, bidder: &Bidder, (first, second): (usize, usize)) {
+fn kill_two(nodes: &mut Nodes, bidder: &Bidder, first: usize, second: usize) {
     bidder.resume();
     bidder.await_more(nodes, SOME);
     nodes.kill(first);
@@ -93,12 +93,13 @@ fn five_rounds_of_kills_under_load_lose_nothing_that_was_answered() {
     let leader = nodes.await_leader();
     kill_one(&mut nodes, &bidder, leader);
     let leader = nodes.await_leader();
-    kill_two(&mut nodes, &bidder, (leader, follower_of(leader)));
+    kill_two(&mut nodes, &bidder, leader, follower_of(leader));
     let leader = nodes.await_leader();
     kill_two(
         &mut nodes,
         &bidder,
-        (follower_of(leader), follower_of(leader + 1)),
+        follower_of(leader),
+        follower_of(leader + 1),
     );
     // Finally, kill all nodes at once.
     for id in 0..3 {

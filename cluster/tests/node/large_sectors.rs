@@ -37,7 +37,7 @@ fn child_with_sectors_of_16_kib() {
     symlink(disk.join("archive"), nodes.archive_dir(0)).unwrap();
     nodes.start_node(0);
     nodes.await_first_leader();
-    let bidder = Bidder::start("node-sectors", &nodes, (400, 1_200));
+    let bidder = Bidder::start("node-sectors", &nodes, 400..=1_200);
     bidder.await_more(&nodes, 200);
     bidder.hold_and_compare(&nodes);
     take_snapshot(&nodes, &[0], taken(&nodes, 0));

@@ -41,7 +41,7 @@ fn pause(nodes: &Nodes, rng: &mut Rng) {
 fn pauses(test: &str, how_long: Duration) {
     let nodes = Nodes::start(test, 3, &[]);
     nodes.await_first_leader();
-    let bidder = Bidder::start(test, &nodes, (32, 288));
+    let bidder = Bidder::start(test, &nodes, 32..=288);
     bidder.await_more(&nodes, SOME);
     let end = Instant::now() + how_long;
     let mut rng = Rng::with_seed(7);

@@ -18,7 +18,7 @@ use crate::{
 fn a_killed_leader_loses_nothing(test: &str, more: &[(&str, &str)]) {
     let mut nodes = Nodes::start(test, 3, more);
     nodes.await_first_leader();
-    let bidder = Bidder::start(test, &nodes, (32, 2_000));
+    let bidder = Bidder::start(test, &nodes, 32..=2_000);
     let leader = nodes.await_leader();
     kill_one(&mut nodes, &bidder, leader);
 }
@@ -103,7 +103,7 @@ fn consensus_modules_that_a_test_invokes_on_its_own_thread_survive_a_killed_lead
     let mut nodes = Nodes::start("node-invoked", 3, &alone);
     let mut modules: Vec<_> = (0..3).map(|id| Some(module_of(&nodes, id))).collect();
     let leader = invoke_while(&mut modules, || nodes.await_first_leader());
-    let bidder = Bidder::start("node-invoked", &nodes, (32, 288));
+    let bidder = Bidder::start("node-invoked", &nodes, 32..=288);
     invoke_while(&mut modules, || bidder.await_more(&nodes, 400));
     modules[leader] = None;
     nodes.kill(leader);

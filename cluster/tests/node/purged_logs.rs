@@ -1,7 +1,7 @@
 //! Tests of log purging after snapshots, and of members that lack the purged part (09 §19.4 S).
 //! Client messages are bids to the example auction service.
 
-use std::{fs, path::Path};
+use std::{fs, ops::RangeInclusive, path::Path};
 
 use crate::{
     bidder::Bidder,
@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The range of bid lengths. Several dozen such bids fill a log segment.
-const SIZES: (usize, usize) = (400, 1_200);
+const SIZES: RangeInclusive<usize> = 400..=1_200;
 const SOME: usize = 300;
 /// Settings for purging in which flow control waits for the slowest follower. Otherwise a follower
 /// that is descheduled for a moment is overrun, and abandons a snapshot that these tests expect of

@@ -1,6 +1,6 @@
 //! Tests of members whose catalog or log is not what they left, beside healthy members (09 §19.4 D, V).
 
-use std::fs;
+use std::{fs, ops::RangeInclusive};
 
 use taranis_archive::client::{Archive, ArchiveContext};
 use taranis_transport::client::{Client, Context, Handlers};
@@ -14,7 +14,7 @@ use crate::{
     snapshots::{take_snapshot, taken},
 };
 
-const SIZES: (usize, usize) = (400, 1_200);
+const SIZES: RangeInclusive<usize> = 400..=1_200;
 const SOME: usize = 300;
 
 /// Starts a member again, which must catch up. The bids are then held, because their flood fills the log's

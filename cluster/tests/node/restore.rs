@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs,
+    ops::RangeInclusive,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -18,7 +19,7 @@ use crate::{
     with_a_java_service::service_on,
 };
 
-const SIZES: (usize, usize) = (400, 1_200);
+const SIZES: RangeInclusive<usize> = 400..=1_200;
 const SOME: usize = 200;
 
 /// Runs the command on a member's files, and returns its status and all of its output.

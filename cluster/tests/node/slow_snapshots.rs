@@ -3,6 +3,7 @@
 
 use std::{
     env,
+    ops::RangeInclusive,
     process::Child,
     thread,
     time::{Duration, Instant},
@@ -25,7 +26,7 @@ use crate::{
 };
 
 const SOME: usize = 400;
-const SIZES: (usize, usize) = (32, 288);
+const SIZES: RangeInclusive<usize> = 32..=288;
 /// The duration of a snapshot, which is three times these nodes' heartbeat timeout.
 const LONG: Duration = Duration::from_secs(3);
 /// The time it takes to produce one message ("piece") of the snapshot.

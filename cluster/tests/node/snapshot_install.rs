@@ -1,6 +1,8 @@
 //! Tests of members that lost their disk or were down for a long time (09 §12, §13, §19.4 D).
 //! Client messages are bids to the example auction service.
 
+use std::ops::RangeInclusive;
+
 use crate::{
     restart::restart_all,
     {bidder::Bidder, harness::Nodes},
@@ -12,7 +14,7 @@ const SOME: usize = 300;
 /// control, and loses the stream once it is a term behind.
 const SMALL_SEGMENTS: &[(&str, &str)] = &[("archive", "segment_file_length = \"1m\"")];
 /// The range of bid lengths. A few hundred such bids fill a log segment.
-const LONG_BIDS: (usize, usize) = (2_000, 6_000);
+const LONG_BIDS: RangeInclusive<usize> = 2_000..=6_000;
 
 /// Kills a node under load, deletes its data and restarts it.
 fn wipe(nodes: &mut Nodes, bidder: &Bidder, id: usize) {
@@ -32,7 +34,7 @@ fn wipe(nodes: &mut Nodes, bidder: &Bidder, id: usize) {
 fn a_member_whose_disk_was_wiped_heals_by_itself() {
     let mut nodes = Nodes::start("node-wiped", 3, &[]);
     nodes.await_first_leader();
-    let bidder = Bidder::start("node-wiped", &nodes, (32, 288));
+    let bidder = Bidder::start("node-wiped", &nodes, 32..=288);
     let follower = (nodes.await_leader() + 1) % 3;
     wipe(&mut nodes, &bidder, follower);
     let leader = nodes.await_leader();

@@ -1,6 +1,6 @@
 //! Tests of cluster snapshots (08 §5.4, §7.2; 09 §10.2, §17).
 
-use std::{fs, path::Path};
+use std::{fs, ops::RangeInclusive, path::Path};
 
 use taranis_transport::counters::type_id;
 
@@ -12,7 +12,7 @@ use crate::{
 };
 
 const SOME: usize = 400;
-const SIZES: (usize, usize) = (32, 288);
+const SIZES: RangeInclusive<usize> = 32..=288;
 /// The stream id of consensus module snapshots.
 const MODULE_STREAM: i32 = 107;
 /// The length of the frame header and the session header that precede a message in the log.

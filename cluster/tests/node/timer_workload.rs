@@ -104,7 +104,7 @@ impl Drop for Cluster {
 fn every_timer_fires_once_and_every_message_arrives_once_across_kills() {
     let mut cluster = Cluster::start("node-tasks");
     cluster.nodes.await_first_leader();
-    let bidder = Bidder::start("node-tasks", &cluster.nodes, (32, 288));
+    let bidder = Bidder::start("node-tasks", &cluster.nodes, 32..=288);
     for _ in 0..2 {
         bidder.resume();
         bidder.await_more(&cluster.nodes, SOME);

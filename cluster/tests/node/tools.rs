@@ -1,7 +1,7 @@
 //! Tests of `taranis cluster` on a node's files and control toggle, compared with Aeron's
 //! `ClusterTool` (08 §7.1, §7.2; 09 §4.3, §17.4–§17.6).
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, ops::RangeInclusive, path::Path, process::Command};
 
 use taranis_cluster::{
     node::NodeSettings,
@@ -18,7 +18,7 @@ use crate::{
 };
 
 const SOME: usize = 100;
-const SIZES: (usize, usize) = (32, 288);
+const SIZES: RangeInclusive<usize> = 32..=288;
 const STORED_COMMIT_AT: usize = 96;
 const STANDBY_SNAPSHOTS_RECEIVED: i32 = 232;
 

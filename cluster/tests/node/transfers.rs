@@ -1,7 +1,7 @@
 //! Tests of leadership transfer while a client sends bids to the example auction service
 //! (09 §19.4). No answered bid may be lost, and the named member must become the leader.
 
-use std::{collections::BTreeSet, sync::mpsc, thread, time::Duration};
+use std::{collections::BTreeSet, ops::RangeInclusive, sync::mpsc, thread, time::Duration};
 
 use taranis_cluster::client::{BlockingClient, ClientEvent, ClusterContext};
 use taranis_runtime::{clock::Now, config::Nanos};
@@ -15,7 +15,7 @@ use crate::{
 
 /// The number of bids that are answered between two transfers.
 const SOME: usize = 400;
-const SIZES: (usize, usize) = (32, 288);
+const SIZES: RangeInclusive<usize> = 32..=288;
 
 /// Runs `taranis cluster transfer` on node `at`. Returns whether it succeeded, and its output.
 pub(crate) fn transfer(nodes: &Nodes, at: usize, to: &str) -> (bool, String) {

@@ -4,6 +4,7 @@
 use std::{
     collections::BTreeMap,
     env, fs,
+    ops::RangeInclusive,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -21,7 +22,7 @@ use crate::{
 const RELEASED_BINARY: &str = "TARANIS_RELEASED_BINARY";
 /// The number of bids that the cluster must answer in each phase of the upgrade.
 const BIDS_PER_PHASE: usize = 400;
-const SIZES: (usize, usize) = (32, 288);
+const SIZES: RangeInclusive<usize> = 32..=288;
 const ALL: [usize; 3] = [0, 1, 2];
 /// A member logs this text when it recovers from a snapshot.
 const RECOVERY: &str = "starts from a snapshot";

@@ -49,7 +49,7 @@ fn a_separate_service_stops_with_its_node_and_reports_whether_the_stop_was_clean
     let mut nodes = Nodes::start("node-own-service", 1, &[("cluster", "service = \"none\"")]);
     let service = start(&nodes);
     assert_eq!(nodes.await_leader(), 0);
-    let bidder = Bidder::start("node-own-service", &nodes, (32, 288));
+    let bidder = Bidder::start("node-own-service", &nodes, 32..=288);
     bidder.await_more(&nodes, 500);
     bidder.hold_and_compare(&nodes);
     nodes.terminate(0);

@@ -28,7 +28,7 @@ fn lose(nodes: &mut Nodes, bidder: &Bidder, id: usize, delete: impl Fn()) -> Str
 fn a_member_that_lost_only_its_archive_or_only_its_own_files_says_so_and_heals() {
     let mut nodes = Nodes::start("node-half", 3, &[]);
     let id = (nodes.await_first_leader() + 1) % 3;
-    let bidder = Bidder::start("node-half", &nodes, (32, 288));
+    let bidder = Bidder::start("node-half", &nodes, 32..=288);
     let (archive, cluster) = (nodes.archive_dir(id), nodes.cluster_dir(id));
     let log = cluster.join("recording.log");
     let both = [archive.display().to_string(), log.display().to_string()];

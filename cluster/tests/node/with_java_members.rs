@@ -2,7 +2,7 @@
 //! member runs an implementation of the same example auction service, whose client messages are
 //! called bids.
 
-use std::{fs, process::Child};
+use std::{fs, ops::RangeInclusive, process::Child};
 
 use taranis_runtime::testing::peer::Java;
 use taranis_sim::TimerWorkload;
@@ -17,7 +17,7 @@ use crate::{
 
 /// The number of bids that are answered between two test steps.
 const SOME: usize = 400;
-const SIZES: (usize, usize) = (32, 288);
+const SIZES: RangeInclusive<usize> = 32..=288;
 const MEMBERS: usize = 3;
 /// Mixed-cluster settings, with timeouts that are long enough for a JVM on a busy machine.
 const SETTINGS: [(&str, &str); 3] = [
@@ -243,7 +243,7 @@ fn row(bidder: &Bidder, test: &str) {
     println!(
         "peer-row: peer=java-cluster-members direction={test} transport=udp messages={} bytes={}",
         bidder.answered(),
-        bidder.answered() * SIZES.0
+        bidder.answered() * SIZES.start()
     );
 }
 

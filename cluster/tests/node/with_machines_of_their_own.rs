@@ -16,7 +16,7 @@ fn members_on_separate_hosts_recover_from_a_kill_a_missed_term_and_a_lost_disk()
     };
     let mut nodes = Nodes::start_on(hosts, "hosts", &[]);
     let away = (nodes.await_first_leader() + 1) % 3;
-    let bidder = Bidder::start("hosts", &nodes, (32, 288));
+    let bidder = Bidder::start("hosts", &nodes, 32..=288);
     bidder.await_more(&nodes, SOME);
     nodes.kill(away);
     let leader = nodes.await_leader();
@@ -51,7 +51,7 @@ fn a_crashed_leader_is_replaced_without_a_timeout() {
         let hosts = if are_named { hosts.named() } else { hosts };
         let mut nodes = Nodes::start_on(hosts, test, &never);
         let leader = nodes.await_first_leader();
-        let bidder = Bidder::start(test, &nodes, (32, 288));
+        let bidder = Bidder::start(test, &nodes, 32..=288);
         bidder.await_more(&nodes, SOME);
         nodes.kill(leader);
         bidder.await_more(&nodes, SOME);
@@ -69,7 +69,7 @@ fn a_member_that_restarts_with_another_address_rejoins_within_15_seconds() {
     let mut nodes = Nodes::start_on(hosts.named(), "moved", &[]);
     let leader = nodes.await_first_leader();
     let moved = (leader + 1) % 3;
-    let bidder = Bidder::start("moved", &nodes, (32, 288));
+    let bidder = Bidder::start("moved", &nodes, 32..=288);
     bidder.await_more(&nodes, SOME);
     nodes.kill(moved);
     nodes.readdress(moved);

@@ -138,7 +138,7 @@ fn three_services_per_node_agree_across_kills_and_start_from_their_snapshots() {
     let mut nodes = Nodes::start("node-three-services", 3, &more);
     let mut services = Services::start(&nodes);
     nodes.await_first_leader();
-    let bidder = Bidder::start("node-three-services", &nodes, (32, 288));
+    let bidder = Bidder::start("node-three-services", &nodes, 32..=288);
     bidder.await_more(&nodes, SOME);
     let leader = nodes.await_leader();
     services.kill(&mut nodes, leader);
@@ -227,7 +227,7 @@ fn a_service_that_fails_to_start_or_dies_is_named_and_ends_its_node() {
 fn a_new_service_replays_the_log_from_the_beginning() {
     let mut nodes = Nodes::start("node-new-service", 1, &[]);
     nodes.await_leader();
-    let bidder = Bidder::start("node-new-service", &nodes, (32, 288));
+    let bidder = Bidder::start("node-new-service", &nodes, 32..=288);
     bidder.await_more(&nodes, SOME);
     take_snapshot(&nodes, &[0], 0);
     bidder.await_more(&nodes, SOME);

@@ -67,7 +67,7 @@ fn await_all(nodes: &Nodes, bidder: &Bidder) {
 fn a_new_leader_serves_while_one_service_is_stalled() {
     let test = "node-stopped-service";
     let (mut nodes, mut second) = start(test, &[]);
-    let bidder = Bidder::start(test, &nodes, (32, 288));
+    let bidder = Bidder::start(test, &nodes, 32..=288);
     bidder.await_more(&nodes, SOME);
     let leader = nodes.await_leader();
     second.signal(&[0, 1, 2], "STOP");
@@ -93,7 +93,7 @@ fn a_leader_does_not_purge_log_that_a_live_member_lacks() {
     let leader = nodes.await_leader();
     let (behind, others) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
     second.signal(&[behind], "STOP");
-    let bidder = Bidder::start(test, &nodes, (400, 1_200));
+    let bidder = Bidder::start(test, &nodes, 400..=1_200);
     bidder.await_more(&nodes, SOME / 4);
     bidder.hold(&nodes);
     (0..2).for_each(|before| take_snapshot(&nodes, &others, before));

@@ -58,8 +58,14 @@ impl OurContainer {
         };
         std::fs::create_dir_all(&context.cluster_dir).unwrap();
         let (spec, page_size) = (mark_spec(&context, aeron_dir), aeron.file_page_size());
-        let owners = (owner, Predecessors::default());
-        let mark = ClusterMark::create(&spec, page_size, &FileRegions, owners).unwrap();
+        let mark = ClusterMark::create(
+            &spec,
+            page_size,
+            &FileRegions,
+            owner,
+            Predecessors::default(),
+        )
+        .unwrap();
         let halt = Halt::new();
         let container = ServiceContainer::new(aeron, context, Some(mark), service).unwrap();
         let container = container.with_halt(halt.clone());

@@ -43,11 +43,11 @@ impl JavaModules {
     }
 
     fn start_in(fresh: FreshDir, nodes: usize) -> Option<Self> {
-        Self::start_with(fresh, (nodes, 1))
+        Self::start_with(fresh, nodes, 1)
     }
 
     /// Starts `nodes` Java nodes that each expect `services` services.
-    pub(crate) fn start_with(fresh: FreshDir, (nodes, services): (usize, usize)) -> Option<Self> {
+    pub(crate) fn start_with(fresh: FreshDir, nodes: usize, services: usize) -> Option<Self> {
         let path = fresh.path().to_str().unwrap();
         let arguments = [path, &nodes.to_string(), &services.to_string()];
         let mut peer = Peer::java("tests/peers/ModulePeer.java", &arguments)?;

@@ -46,7 +46,7 @@ fn shown(observer: &Client, count: i64) -> TallyCounts {
 
 #[test]
 fn two_services_agree_and_each_starts_from_its_own_snapshot() {
-    let java = JavaModules::start_with(FreshDir::on_disk("two-on-java"), (1, 2));
+    let java = JavaModules::start_with(FreshDir::on_disk("two-on-java"), 1, 2);
     let Some(mut java) = java else {
         return;
     };
@@ -72,7 +72,7 @@ fn two_services_agree_and_each_starts_from_its_own_snapshot() {
         service.join();
     }
 
-    let Some(java) = JavaModules::start_with(java.fresh, (1, 2)) else {
+    let Some(java) = JavaModules::start_with(java.fresh, 1, 2) else {
         return;
     };
     let services = start(&java);

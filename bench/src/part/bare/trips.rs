@@ -45,7 +45,7 @@ impl Slots {
     }
 
     #[inline]
-    fn put(&mut self, (number, due_ns): (u64, u64)) {
+    fn put(&mut self, number: u64, due_ns: u64) {
         self.sent = number + 1;
         self.outbound[1].store_relaxed(due_ns as i64);
         self.outbound[0].store_release(self.sent as i64); // SYNC bench-slot
@@ -64,7 +64,9 @@ impl Slots {
 impl Wire for Slots {
     fn send(&mut self, message: &[u8]) -> Result<bool, BenchError> {
         let message = read(message).filter(|_| self.sent == self.received);
-        Ok(message.map(|message| self.put(message)).is_some())
+        Ok(message
+            .map(|(number, due_ns)| self.put(number, due_ns))
+            .is_some())
     }
 
     fn receive(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
@@ -81,11 +83,11 @@ struct Responder<F>(Slots, F);
 
 impl<F: FnMut() -> Result<(), BenchError>> Echoer for Responder<F> {
     fn echo(&mut self) -> Result<usize, BenchError> {
-        let Some(message) = self.0.take() else {
+        let Some((number, due_ns)) = self.0.take() else {
             return Ok(0);
         };
         (self.1)()?;
-        self.0.put(message);
+        self.0.put(number, due_ns);
         Ok(1)
     }
 }
@@ -126,7 +128,9 @@ pub(in crate::part) fn stalls(
     let mut log = Log::create(disk, false)?;
     let far = Responder(far, move || log.append(&[7; Log::ENTRY]));
     stalls::measure(
-        (pair, plan, disk),
+        pair,
+        plan,
+        disk,
         || Ok(near),
         || Ok(far),
         |_| Ok(String::new()),
@@ -152,8 +156,8 @@ pub(in crate::part) fn through_one_thread(
         }
         for (link, socket) in &mut sides {
             work += socket.receive(|datagram| {
-                if let Some(message) = read(datagram) {
-                    link.put(message);
+                if let Some((number, due_ns)) = read(datagram) {
+                    link.put(number, due_ns);
                 }
             })?;
         }

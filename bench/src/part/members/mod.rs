@@ -181,7 +181,9 @@ pub(super) fn stalls(pair: &Pair<'_>, site: &Site, plan: TimedPlan) -> Result<St
     let cluster = Cluster::new(site, 1, &settings)?;
     let visit = |is_over: &dyn Fn() -> bool| cluster.visit(&metrics, is_over);
     stalls::measure(
-        (pair, plan, &site.disk),
+        pair,
+        plan,
+        &site.disk,
         || cluster.ipc_caller(),
         || cluster.member(0),
         visit,

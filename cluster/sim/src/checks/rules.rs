@@ -240,15 +240,15 @@ mod tests {
 
     /// Returns a follower that has finished its election and whose service has applied nothing.
     fn follower(commit_position: i64) -> MemberState {
-        MemberState::new((0, 17), 4, commit_position, state(0, 0, 0))
+        MemberState::new(0, 17, 4, commit_position, state(0, 0, 0))
     }
 
     fn leader(term: i64, commit_position: i64) -> MemberState {
-        MemberState::new((2, 17), term, commit_position, state(0, 0, 0))
+        MemberState::new(2, 17, term, commit_position, state(0, 0, 0))
     }
 
     fn in_election(commit_position: i64) -> MemberState {
-        MemberState::new((0, 1), 4, commit_position, state(0, 0, 0))
+        MemberState::new(0, 1, 4, commit_position, state(0, 0, 0))
     }
 
     fn state(count: i64, digest: u64, position: i64) -> ServiceState {
@@ -260,7 +260,7 @@ mod tests {
     }
 
     fn applied(commit_position: i64, service: ServiceState) -> MemberState {
-        MemberState::new((0, 17), 4, commit_position, service)
+        MemberState::new(0, 17, 4, commit_position, service)
     }
 
     /// Asserts that only the last observation in `history` violates invariants, and that the
@@ -340,7 +340,7 @@ mod tests {
         // whatever its log contains.
         rules.on_start(1);
         let restarted = |commit_position, position| {
-            let shown = MemberState::new((0, 1), 4, commit_position, state(0, 0, position));
+            let shown = MemberState::new(0, 1, 4, commit_position, state(0, 0, position));
             [Some(leader(4, 96)), Some(shown)]
         };
         let history: [&[_]; 3] = [&restarted(0, 0), &restarted(64, 64), &restarted(64, 96)];

@@ -52,7 +52,8 @@ pub fn longest_pause_with_timeouts(
     leader: usize,
     seed: u64,
     rounds: u64,
-    (context, round_ns): (&ModuleContext, i64),
+    context: &ModuleContext,
+    round_ns: i64,
 ) -> (u64, Vec<String>) {
     let mut world = World::new(MEMBERS, Rules::Strict, seed);
     let in_model = |duration: Nanos| duration.0 / round_ns * ROUND_NS;

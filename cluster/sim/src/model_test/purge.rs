@@ -93,13 +93,19 @@ impl Purges {
 }
 
 impl SnapshotInstall {
-    pub(crate) fn request(world: &mut World, index: usize, ticket: Ticket, from: (i32, i64)) {
+    pub(crate) fn request(
+        world: &mut World,
+        index: usize,
+        ticket: Ticket,
+        leader: i32,
+        committed: i64,
+    ) {
         let due = world.round + 2 + world.rng.below(8) + world.archive_delay();
         if let Some(process) = &mut world.members[index].process {
             process.restoring = Some(Self {
                 ticket,
-                leader: from.0,
-                committed: from.1,
+                leader,
+                committed,
                 due,
             });
         }
@@ -172,9 +178,13 @@ impl Disk {
             source.snapshots.last().copied()?
         };
         let term = snapshot.state.term;
-        let place = (term, source.term_history.entry(term)?.base);
         let last_term = self.term_history.last_term();
-        let term_history = PlannedHistory::of_snapshot(place, snapshot.position, last_term);
+        let term_history = PlannedHistory::of_snapshot(
+            term,
+            source.term_history.entry(term)?.base,
+            snapshot.position,
+            last_term,
+        );
         let blocks = source.log.blocks.iter().copied();
         Some(Self {
             term_history: term_history.completed(),

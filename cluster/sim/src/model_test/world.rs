@@ -279,7 +279,7 @@ impl World {
                 ticket,
                 leader,
                 committed,
-            } => SnapshotInstall::request(self, index, ticket, (leader, committed)),
+            } => SnapshotInstall::request(self, index, ticket, leader, committed),
             Effect::JoinLog {
                 ticket, position, ..
             } => {

@@ -261,7 +261,8 @@ fn used(bytes: &[u8]) -> Option<Range<usize>> {
 /// the log are committed.
 fn data_of(
     scenario: &Scenario<'_>,
-    (voter, stream): (usize, Stream),
+    voter: usize,
+    stream: Stream,
     segment: SegmentName,
 ) -> Option<(PathBuf, Vec<u8>, Range<i64>)> {
     let path = segment.path_in(&path_of("archive", ""));
@@ -293,7 +294,7 @@ pub(super) fn damage_recording(
     let mut segments = segments_of(scenario, voter, stream);
     segments.retain(|it| it.base < end);
     let segment = rng.choice(segments)?;
-    let (path, bytes, data) = data_of(scenario, (voter, stream), segment)?;
+    let (path, bytes, data) = data_of(scenario, voter, stream, segment)?;
     let data = Some(data.start..data.end.min(end)).filter(|it| !it.is_empty())?;
     scenario.budget.on_synced(voter, synced);
     let position = place_in(&data, rng);
@@ -311,9 +312,8 @@ pub(super) fn damage_recording(
             let mut theirs = theirs.filter(|it| it.base == segment.base);
             let covers = |it: Range<i64>| it.start <= hit.start && hit.end <= it.end;
             scenario.budget.is_intact(*other, stream, &hit)
-                && theirs.any(|it| {
-                    data_of(scenario, (*other, stream), it).is_some_and(|it| covers(it.2))
-                })
+                && theirs
+                    .any(|it| data_of(scenario, *other, stream, it).is_some_and(|it| covers(it.2)))
         }
     };
     let (shape, losses) = (&scenario.plan.shape, scenario.plan.page_cache_losses());

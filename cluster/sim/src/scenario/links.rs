@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Returns whether a fault hits the datagrams from one machine to another.
-fn hits(fault: &Active, (from, to): (usize, usize), plan: &Plan) -> bool {
+fn hits(fault: &Active, from: usize, to: usize, plan: &Plan) -> bool {
     let (node, peer) = (fault.node, fault.peer);
     let has_node = from == node || to == node;
     match fault.fault.kind {
@@ -37,7 +37,7 @@ pub(super) fn unreachable_from(voter: usize, active: &[Active], plan: &Plan) -> 
         *other != voter
             && active
                 .iter()
-                .any(|it| links.iter().any(|link| hits(it, *link, plan)))
+                .any(|it| links.iter().any(|&(from, to)| hits(it, from, to, plan)))
     };
     (0..plan.shape.voters)
         .filter(is_hit)
@@ -58,7 +58,7 @@ pub(super) fn apply(cluster: &mut SimCluster, active: &[Active], plan: &Plan) {
             [(); 3].map(|()| rng.u32(..=most_ppm));
         let mut longest = plan.has(Feature::SmallMtu).then_some(SMALL_DATAGRAM);
         let mut act: fn(_, _) -> Act = Act::Heal;
-        for fault in active.iter().filter(|it| hits(it, (from, to), plan)) {
+        for fault in active.iter().filter(|it| hits(it, from, to, plan)) {
             let mut rng = Rng::with_seed(fault.fault.detail.into());
             match fault.fault.kind {
                 Kind::CutLong => longest = Some(rng.usize(200..SMALL_DATAGRAM - 100)),

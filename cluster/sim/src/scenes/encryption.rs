@@ -29,7 +29,7 @@ fn key_file(driver: usize, version: usize) -> String {
 }
 
 /// Writes a driver's key of one version, and a trust file with every driver's keys of `trusted`.
-fn write_keys(stage: &mut Stage, (driver, host): (usize, HostId), own: usize, trusted: &[usize]) {
+fn write_keys(stage: &mut Stage, driver: usize, host: HostId, own: usize, trusted: &[usize]) {
     let line = |driver, version| {
         let key = PrivateKey::parse(key_file(driver, version).as_bytes());
         key.unwrap().trust_line() + "\n"
@@ -47,8 +47,8 @@ fn write_keys(stage: &mut Stage, (driver, host): (usize, HostId), own: usize, tr
 fn write_all_keys(stage: &mut Stage, own: usize, trusted: &[usize]) {
     let machines = stage.cluster.machines.iter().chain([&stage.client]);
     let hosts: Vec<_> = machines.map(|machine| machine.host).collect();
-    for place in hosts.into_iter().enumerate() {
-        write_keys(stage, place, own, trusted);
+    for (driver, host) in hosts.into_iter().enumerate() {
+        write_keys(stage, driver, host, own, trusted);
     }
 }
 
@@ -210,7 +210,7 @@ fn raw(aeron: Aeron, egress: String, letters: Receiver<Letter>, received: Shared
 fn start_raw(stage: &mut Stage, driver: usize) -> (Sender<Letter>, String, Shared) {
     let number = 20 + driver as u8;
     let mut machine = Machine::new(&mut stage.cluster.simulation, DRIVERS[driver].0, number);
-    write_keys(stage, (driver, machine.host), 0, &[0]);
+    write_keys(stage, driver, machine.host, 0, &[0]);
     let mut settings = configs::driver();
     require(&mut settings);
     let egress = format!("aeron:udp?endpoint=10.0.0.{number}:9000");

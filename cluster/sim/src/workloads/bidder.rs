@@ -199,7 +199,7 @@ impl Bidder {
         // The scenario may already have ended and dropped the receiver.
         let report = |event| drop(self.events.send(event));
         self.reader
-            .work((session, &mut self.order), self.bids.is_none(), now, report)
+            .work(session, &mut self.order, self.bids.is_none(), now, report)
     }
 
     fn on_open(&mut self, session: ClusterSession, now: Now) {

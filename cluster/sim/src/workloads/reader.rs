@@ -76,7 +76,8 @@ impl Reader {
     /// are done, it reads until every member has answered.
     pub(crate) fn work(
         &mut self,
-        (session, order): (&mut ClusterSession, &mut RealTimeOrder),
+        session: &mut ClusterSession,
+        order: &mut RealTimeOrder,
         are_bids_done: bool,
         now: Now,
         mut report: impl FnMut(ClientEvent),
@@ -108,7 +109,7 @@ impl Reader {
             return Ok(1);
         }
         for member in 0..self.members.len() {
-            work += self.send(member, session, (order.greatest(), are_bids_done), now)?;
+            work += self.send(member, session, order.greatest(), are_bids_done, now)?;
         }
         Ok(work)
     }
@@ -117,7 +118,8 @@ impl Reader {
         &mut self,
         member: usize,
         session: &mut ClusterSession,
-        (greatest, is_final): (i64, bool),
+        greatest: i64,
+        is_final: bool,
         now: Now,
     ) -> Result<usize, ClusterError> {
         let pause_ns = if is_final { FINAL_PAUSE_NS } else { PAUSE_NS };

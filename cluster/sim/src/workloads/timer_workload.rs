@@ -342,9 +342,7 @@ impl ClusteredService for TimerWorkload {
         if cluster.version() > 1 {
             self.ledger.mix([4, cluster.version().into(), 0, position]);
         }
-        let is_due = self
-            .ledger
-            .on_timer((correlation_id, timestamp), position)?;
+        let is_due = self.ledger.on_timer(correlation_id, timestamp, position)?;
         if is_due {
             let message = [MARK, &correlation_id.to_le_bytes()].concat();
             cluster.offer(&message)?;
@@ -405,7 +403,8 @@ impl Ledger {
     /// Records a timer event. Returns whether the task must now send its message.
     pub(super) fn on_timer(
         &mut self,
-        (id, timestamp): (i64, i64),
+        id: i64,
+        timestamp: i64,
         position: i64,
     ) -> Result<bool, String> {
         self.mix([1, id, timestamp, position]);
@@ -455,7 +454,7 @@ mod tests {
     fn fired() -> Ledger {
         let mut ledger = Ledger::default();
         let (id, plan) = ledger.begin(1_000);
-        assert_eq!(ledger.on_timer((id, plan.deadline), 640), Ok(true));
+        assert_eq!(ledger.on_timer(id, plan.deadline, 640), Ok(true));
         ledger
     }
 
@@ -470,9 +469,9 @@ mod tests {
     #[test]
     fn duplicate_early_and_out_of_order_events_are_found() {
         let mut ledger = fired();
-        assert!(ledger.on_timer((1, 5_000), 704).is_err());
+        assert!(ledger.on_timer(1, 5_000, 704).is_err());
         let (id, plan) = ledger.begin(1_000);
-        assert!(ledger.on_timer((id, plan.deadline - 1), 704).is_err());
+        assert!(ledger.on_timer(id, plan.deadline - 1, 704).is_err());
         assert!(ledger.on_message(&id.to_le_bytes(), 704).is_err());
         ledger.on_message(&1_i64.to_le_bytes(), 704).unwrap();
         assert!(ledger.on_message(&1_i64.to_le_bytes(), 768).is_err());
@@ -487,14 +486,14 @@ mod tests {
             panic!("there are five");
         };
         let late = plan.moved_to.unwrap();
-        assert_eq!(ledger.on_timer((*moved, plan.deadline), 640), Ok(false));
-        assert!(ledger.on_timer((*moved, plan.deadline), 640).is_err());
-        assert_eq!(ledger.on_timer((*moved, late), 640), Ok(true));
+        assert_eq!(ledger.on_timer(*moved, plan.deadline, 640), Ok(false));
+        assert!(ledger.on_timer(*moved, plan.deadline, 640).is_err());
+        assert_eq!(ledger.on_timer(*moved, late, 640), Ok(true));
         assert_eq!(
-            ledger.on_timer((*called_off, cancelled.deadline), 640),
+            ledger.on_timer(*called_off, cancelled.deadline, 640),
             Ok(false)
         );
-        assert!(ledger.on_timer((*called_off, 9_000), 640).is_err());
+        assert!(ledger.on_timer(*called_off, 9_000, 640).is_err());
         assert_eq!(ledger.left(), 4);
     }
 }

@@ -106,7 +106,7 @@ mod tests {
         for _ in 0..2_000 {
             ledger.begin(1_000);
         }
-        ledger.on_timer((1, 9_000), 640).unwrap();
+        ledger.on_timer(1, 9_000, 640).unwrap();
         let pieces = ledger.to_pieces();
         assert!(pieces.len() > 1 && pieces.iter().all(|piece| piece.len() <= PIECE));
         let read = |pieces: &[Vec<u8>]| {

@@ -320,12 +320,17 @@ fn service_resumes_within_three_timeouts_after_any_one_or_two_links_are_cut_09_1
         (ModuleContext::default(), walks().div_ceil(200)),
     ] {
         let timeout = (context.leader_heartbeat_timeout.0 / ROUND_NS).unsigned_abs();
-        let timing = (&context, ROUND_NS);
         let mut longest = 0;
         for cuts in &one_or_two_cut() {
             for (leader, seed) in (0..3).flat_map(|at| (0..seeds).map(move |seed| (at, seed))) {
-                let (pause, trace) =
-                    longest_pause_with_timeouts(cuts, leader, seed, 10 * timeout, timing);
+                let (pause, trace) = longest_pause_with_timeouts(
+                    cuts,
+                    leader,
+                    seed,
+                    10 * timeout,
+                    &context,
+                    ROUND_NS,
+                );
                 assert!(
                     pause <= 3 * timeout,
                     "{cuts:?}, leader {leader}, seed {seed}: nothing was answered for {pause} \

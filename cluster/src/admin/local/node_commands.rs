@@ -17,10 +17,11 @@ impl Member {
     /// Fails if the consensus module is not `ACTIVE`, if another command is in progress, or if the
     /// validation fails or takes longer than `timeout`.
     pub fn validate_recording_log(&self, timeout: Duration) -> Result<&'static str, OperatorError> {
-        let command = ("VALIDATE_RECORDING_LOG", NodeToggle::ValidateRecordingLog);
-        let has_logged_error = self.command_node(command, timeout)?;
+        let command = "VALIDATE_RECORDING_LOG";
+        let has_logged_error =
+            self.command_node(command, NodeToggle::ValidateRecordingLog, timeout)?;
         if CommandOutcome::of(self.view.value(VALIDATION_OUTCOME)) == CommandOutcome::Failed {
-            return Err(OperatorError::Failed { command: command.0 });
+            return Err(OperatorError::Failed { command });
         }
         Ok(if has_logged_error {
             "the recording log is validated; run `taranis cluster errors` for the findings"
@@ -42,7 +43,7 @@ impl Member {
         let command = "REPLICATE_STANDBY_SNAPSHOT";
         let before = self.view.snapshots();
         let has_logged_error =
-            self.command_node((command, NodeToggle::ReplicateStandbySnapshot), timeout)?;
+            self.command_node(command, NodeToggle::ReplicateStandbySnapshot, timeout)?;
         match (self.view.snapshots() > before, has_logged_error) {
             (true, _) => Ok("the node has a new snapshot"),
             (false, false) => {
@@ -56,7 +57,8 @@ impl Member {
     /// logged an error meanwhile.
     fn command_node(
         &self,
-        (command, toggle): (&'static str, NodeToggle),
+        command: &'static str,
+        toggle: NodeToggle,
         timeout: Duration,
     ) -> Result<bool, OperatorError> {
         self.check_state(command, ACTIVE)?;

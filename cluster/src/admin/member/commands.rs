@@ -174,7 +174,7 @@ impl Accepted {
     fn advance(&mut self, local: &Local, now_ns: i64) -> Result<Option<Step>, OperatorError> {
         let next = match (&mut self.step, local.member()) {
             (Step::New(action), Some(member)) if member.leads() || *action == Action::Scrub => {
-                begin(*action, member, local, (self.began_ns, now_ns))?
+                begin(*action, member, local, self.began_ns, now_ns)?
             }
             (Step::Toggled(command), Some(member)) => {
                 let done = command.poll(member, now_ns).transpose()?;
@@ -212,7 +212,8 @@ fn begin(
     action: Action,
     member: &Member,
     local: &Local,
-    (began_ns, now_ns): (i64, i64),
+    began_ns: i64,
+    now_ns: i64,
 ) -> Result<Option<Step>, OperatorError> {
     Ok(match action {
         Action::Scrub => Some(match member.view.archive() {

@@ -117,7 +117,8 @@ impl Local {
     /// ready.
     pub(super) fn report(
         &self,
-        (token, challenge): (i64, i64),
+        token: i64,
+        challenge: i64,
         requested_ns: i64,
         now: Now,
     ) -> Option<Vec<u8>> {

@@ -50,7 +50,8 @@ impl Session {
     pub(super) fn open(
         image: &ImageInfo,
         query: &Query<'_>,
-        (login, challenge): (Login, i64),
+        login: Login,
+        challenge: i64,
         now_ns: i64,
     ) -> Self {
         // The driver, not the request, says where the query came from.
@@ -192,9 +193,7 @@ impl Session {
         let token = self.token;
         match self.login {
             Login::CheckingAdmins | Login::CheckingReaders => None,
-            Login::Admin | Login::Reader => {
-                local.report((token, self.challenge), requested_ns, now)
-            }
+            Login::Admin | Login::Reader => local.report(token, self.challenge, requested_ns, now),
             Login::Refused(why) => {
                 if !std::mem::replace(&mut self.is_refusal_logged, true) {
                     tracing::warn!(

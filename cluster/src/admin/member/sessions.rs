@@ -76,7 +76,7 @@ impl Sessions {
                     .begin(id, query.credentials, cycle.now.epoch_ms());
                 let challenge = cycle.rng.i64(..);
                 self.open
-                    .push(Session::open(image, &query, (login, challenge), now_ns));
+                    .push(Session::open(image, &query, login, challenge, now_ns));
             }
             return ControlFlow::Continue(());
         };

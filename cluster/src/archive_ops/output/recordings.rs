@@ -82,7 +82,7 @@ impl Listing {
             self.request = Request::Unsent;
         }
         let from = self.found.last().map_or(0, |it| it.id.saturating_add(1));
-        match link.find_from(&mut self.request, from, (alias, STREAM_ID))? {
+        match link.find_from(&mut self.request, from, alias, STREAM_ID)? {
             Poll::Pending => Ok(None),
             Poll::Ready(Some(info)) if self.found.len() < EXTENTS_MAX => {
                 (self.lacks_end, self.request) = (info.stop_position < 0, Request::Unsent);

@@ -52,7 +52,8 @@ impl SnapshotRecording {
     pub fn begin(
         aeron: &Aeron,
         archive: &ArchiveLogin,
-        (channel, stream_id): (&str, i32),
+        channel: &str,
+        stream_id: i32,
         owner: Option<Owner>,
         now: Now,
     ) -> Result<Self, SnapshotError> {

@@ -73,7 +73,8 @@ impl SnapshotReplay {
     pub(crate) fn begin(
         aeron: &Aeron,
         archive: &ArchiveLogin,
-        (recording_id, end): (i64, Option<i64>),
+        recording_id: i64,
+        end: Option<i64>,
         now: Now,
     ) -> Result<Self, SnapshotError> {
         Ok(Self {
@@ -151,10 +152,14 @@ impl SnapshotReplay {
                             expected: self.end.unwrap_or_default(),
                         });
                     }
-                    Some(extent) => {
-                        let stretch = (self.recording_id, extent.start..extent.end);
-                        Step::Replaying(extent, Box::new(Replaying::new(session, stretch)))
-                    }
+                    Some(extent) => Step::Replaying(
+                        extent,
+                        Box::new(Replaying::new(
+                            session,
+                            self.recording_id,
+                            extent.start..extent.end,
+                        )),
+                    ),
                 }
             }
             Step::Replaying(extent, mut replaying) => match replaying.poll(aeron)? {

@@ -52,10 +52,7 @@ pub(crate) struct ReplaySource {
 impl Replaying {
     /// Prepares a replay of a range of a recording. Any part of the range that is not yet recorded
     /// is replayed as it is recorded.
-    pub(crate) const fn new(
-        session: Box<Session>,
-        (recording_id, stretch): (i64, Range<i64>),
-    ) -> Self {
+    pub(crate) const fn new(session: Box<Session>, recording_id: i64, stretch: Range<i64>) -> Self {
         Self {
             recording_id,
             stretch,

@@ -270,7 +270,8 @@ impl Store {
     pub(crate) fn poll(
         &mut self,
         archive: &mut ArchiveLink,
-        (log, may_delete): (&RecordingLog, bool),
+        log: &RecordingLog,
+        may_delete: bool,
         now_ns: i64,
     ) -> Result<(), ArchiveOpError> {
         self.advance(archive, now_ns)?;

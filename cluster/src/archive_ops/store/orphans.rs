@@ -108,8 +108,7 @@ impl OrphanSearch {
         };
         let after = |log: i64| next.max(*seen_below).max(log.saturating_add(1));
         let from = log_recording_id.map_or(i64::MAX, after);
-        let wanted = (&*self.owner, *stream_id);
-        let recording = match archive.find_from(&mut self.request, from, wanted) {
+        let recording = match archive.find_from(&mut self.request, from, &self.owner, *stream_id) {
             Ok(Poll::Pending) => return Ok(None),
             Ok(Poll::Ready(Some(recording))) => recording,
             // An error ends the search of this stream, too.

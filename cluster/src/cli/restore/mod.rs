@@ -149,7 +149,8 @@ impl<'a> Restore<'a> {
             Some((position, _)) => log.with_snapshot(position),
             None => log.ensure_kept(0).map(|()| log)?,
         };
-        let cut = Cut::find(&log, snapshot.unwrap_or_default(), point)?;
+        let (position, time) = snapshot.unwrap_or_default();
+        let cut = Cut::find(&log, position, time, point)?;
         let dropped_recordings = offline_edits::end_at(&mut entries, cut.end);
         Ok(Self {
             settings,
@@ -352,7 +353,8 @@ impl Cut {
     /// Reads the log from the position and time of its chosen snapshot, or from zeros without one.
     fn find(
         log: &RecordedLog,
-        (end, end_time): (i64, i64),
+        end: i64,
+        end_time: i64,
         point: RestorePoint,
     ) -> Result<Self, NodeError> {
         let whole = log.clone().with_uncommitted();

@@ -16,6 +16,23 @@ use crate::consensus::{
     term_history::Next,
 };
 
+/// The term that follows a member's last one, as `NewLeadershipTerm` describes it.
+#[derive(Clone, Copy, Debug)]
+struct NextTerm {
+    term: i64,
+    base: i64,
+    /// The log position at which it ends, or -1 if it is still open.
+    end: i64,
+}
+
+impl NextTerm {
+    const NONE: Self = Self {
+        term: -1,
+        base: -1,
+        end: -1,
+    };
+}
+
 impl StepContext<'_> {
     /// Starts leading `term`, and requests a log publication that begins at the end of the local
     /// log.
@@ -160,12 +177,12 @@ impl StepContext<'_> {
     pub(crate) fn answer(&mut self, leading: &Leading, member: usize, log_term: i64) {
         let count = self.count(leading);
         let commit = self.commit_for(leading, member, &count);
-        self.answer_with(leading, member, log_term, (commit, false));
+        self.answer_with(leading, member, log_term, commit, false);
     }
 
     /// Answers a canvass with `NewLeadershipTerm`, as a leader does after its election has ended.
     pub(crate) fn answer_established(&mut self, leading: &Leading, member: usize, log_term: i64) {
-        self.answer_with(leading, member, log_term, (self.common.commit, true));
+        self.answer_with(leading, member, log_term, self.common.commit, true);
     }
 
     fn answer_with(
@@ -173,7 +190,8 @@ impl StepContext<'_> {
         leading: &Leading,
         member: usize,
         log_term: i64,
-        (commit, is_established): (i64, bool),
+        commit: i64,
+        is_established: bool,
     ) {
         let lacks_seed = self.common.seed_term.is_some_and(|seed| log_term < seed);
         let runs_java = self.common.members[member].protocol_version == PROTOCOL_JAVA;
@@ -219,8 +237,7 @@ impl StepContext<'_> {
     }
 
     fn snapshot_offer(&self, leading: &Leading, commit: i64) -> Option<NewLeadershipTerm> {
-        let nothing = (-1, (-1, -1, -1));
-        self.term_message(leading, nothing, commit)
+        self.term_message(leading, -1, NextTerm::NONE, commit)
     }
 
     /// Builds the `NewLeadershipTerm` for a member whose last term is `log_term`. Returns `None` if
@@ -236,35 +253,36 @@ impl StepContext<'_> {
         let append = self.append().position();
         let has_no_next =
             log_term >= leading.term && (self.rules().is_strict_or_mixed() || is_established);
-        let (next_term, next_base, next_end) = if has_no_next {
-            (-1, -1, -1)
+        let next = if has_no_next {
+            NextTerm::NONE
         } else {
             match self.common.term_history.next_after(log_term) {
-                Next::Entry(entry) => (
-                    entry.term,
-                    entry.base,
-                    entry
+                Next::Entry(entry) => NextTerm {
+                    term: entry.term,
+                    base: entry.base,
+                    end: entry
                         .end
                         .unwrap_or(if is_established { -1 } else { append }),
-                ),
+                },
                 Next::Hole if self.rules().is_strict_or_mixed() => {
                     self.report_hole(log_term);
                     return None;
                 }
-                Next::Hole | Next::End => (leading.term, leading.base, -1),
+                Next::Hole | Next::End => NextTerm {
+                    term: leading.term,
+                    base: leading.base,
+                    end: -1,
+                },
             }
         };
-        self.term_message(
-            leading,
-            (log_term, (next_term, next_base, next_end)),
-            commit,
-        )
+        self.term_message(leading, log_term, next, commit)
     }
 
     fn term_message(
         &self,
         leading: &Leading,
-        (log_term, next): (i64, (i64, i64, i64)),
+        log_term: i64,
+        next: NextTerm,
         commit: i64,
     ) -> Option<NewLeadershipTerm> {
         // A leader announces itself only once its roster has its term (09 §19.4 K 5).
@@ -272,9 +290,9 @@ impl StepContext<'_> {
         let log_session_id = leading.log_session_id.filter(|_| has_roster)?;
         Some(NewLeadershipTerm {
             log_leadership_term_id: log_term,
-            next_leadership_term_id: next.0,
-            next_term_base_log_position: next.1,
-            next_log_position: next.2,
+            next_leadership_term_id: next.term,
+            next_term_base_log_position: next.base,
+            next_log_position: next.end,
             leadership_term_id: leading.term,
             term_base_log_position: leading.base,
             log_position: self.append().position(),

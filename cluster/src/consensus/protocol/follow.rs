@@ -303,11 +303,11 @@ fn consider(
         Decision::CopyRest { stop } => {
             let following = adopt(turn, leader, message);
             let term = turn.common.term_history.last_term();
-            copy_term(code, turn, following, (term, None, stop))
+            copy_term(code, turn, following, term, None, stop)
         }
         Decision::CopyNext { term, base, stop } => {
             let following = adopt(turn, leader, message);
-            copy_term(code, turn, following, (term, Some(base), stop))
+            copy_term(code, turn, following, term, Some(base), stop)
         }
         Decision::TakeSnapshot => {
             let following = adopt(turn, leader, message);
@@ -343,7 +343,9 @@ fn copy_term(
     code: Code,
     turn: &mut StepContext<'_>,
     following: Following,
-    (term, base, stop): (i64, Option<i64>, i64),
+    term: i64,
+    base: Option<i64>,
+    stop: i64,
 ) -> State {
     let deadline_ns = turn.now() + turn.facts.settings.leader_heartbeat_timeout_ns;
     let state = FollowerLogReplication {
@@ -428,15 +430,16 @@ pub(crate) fn term_event(state: State, turn: &mut StepContext<'_>, event: TermEv
 mod tests {
     use super::*;
 
-    fn message(log_term: i64, next: (i64, i64, i64), term: (i64, i64)) -> NewLeadershipTerm {
+    /// Returns the announcement of term 5, which begins at 900, to a member whose last term is 2.
+    fn message(next_term: i64, next_base: i64, next_end: i64) -> NewLeadershipTerm {
         NewLeadershipTerm {
-            log_leadership_term_id: log_term,
-            next_leadership_term_id: next.0,
-            next_term_base_log_position: next.1,
-            next_log_position: next.2,
-            leadership_term_id: term.0,
-            term_base_log_position: term.1,
-            log_position: term.1,
+            log_leadership_term_id: 2,
+            next_leadership_term_id: next_term,
+            next_term_base_log_position: next_base,
+            next_log_position: next_end,
+            leadership_term_id: 5,
+            term_base_log_position: 900,
+            log_position: 900,
             leader_recording_id: 0,
             timestamp: 0,
             leader_member_id: 0,
@@ -459,7 +462,7 @@ mod tests {
                             term: own_term,
                             position,
                         };
-                        let m = message(2, next, (5, 900));
+                        let m = message(next.0, next.1, next.2);
                         let fits = own_term == 2;
                         let cut = next.1 != -1 && next.1 < position;
                         let behind = position < 900;

@@ -45,12 +45,7 @@ pub struct View<'a> {
 
 impl<'a> View<'a> {
     /// Returns the view of a member in this state.
-    pub fn of(
-        own_id: i32,
-        rules: Rules,
-        (common, state): (&'a Common, &State),
-        now_ns: i64,
-    ) -> Self {
+    pub fn of(own_id: i32, rules: Rules, common: &'a Common, state: &State, now_ns: i64) -> Self {
         let leader = state.leading().map(|leading| {
             let (term, index) = (leading.term, common.commit().max(leading.base));
             let index = leading.gate_open.then_some(index);

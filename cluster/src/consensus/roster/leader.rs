@@ -169,7 +169,8 @@ impl Leader {
     /// Judges an operator's request, and begins to store it if it is new.
     pub(super) fn on_request(
         &mut self,
-        (changes, is_accepted): (&[Change], bool),
+        changes: &[Change],
+        is_accepted: bool,
         facts: Facts<'_>,
         out: &mut VecDeque<Action>,
     ) -> Answer {

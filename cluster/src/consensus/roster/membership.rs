@@ -450,7 +450,7 @@ impl Membership {
     }
 
     /// Handles an operator's request. `is_accepted` is whether a leader has accepted it before.
-    pub fn on_request(&mut self, request: (&[Change], bool), view: &View) -> Answer {
+    pub fn on_request(&mut self, changes: &[Change], is_accepted: bool, view: &View) -> Answer {
         self.follow_role(view);
         match (&mut self.leader, self.stored.roster()) {
             (Some(_), _) if self.is_storing => {
@@ -463,7 +463,7 @@ impl Membership {
                     trailers: &self.trailers,
                     options: &self.options,
                 };
-                leader.on_request(request, facts, &mut self.actions)
+                leader.on_request(changes, is_accepted, facts, &mut self.actions)
             }
             (Some(leader), None) => {
                 let term = leader.term;

@@ -17,7 +17,7 @@ impl PlannedHistory {
     /// 3). The snapshot's term began at `base`, and the replaced log had reached `last_term`.
     /// Earlier terms are omitted, because a member that is still in one of them needs the snapshot
     /// too.
-    pub fn of_snapshot((term, base): (i64, i64), position: i64, last_term: i64) -> Self {
+    pub fn of_snapshot(term: i64, base: i64, position: i64, last_term: i64) -> Self {
         let mut term_history = TermHistory::default();
         term_history.entries.push(TermEntry {
             term,

@@ -63,7 +63,7 @@ impl Auction {
 
     /// Applies a bid, unless it is a duplicate. Returns its sequence number, and whether it was
     /// accepted.
-    fn apply(&mut self, (name, bid): (i64, &Bid), bytes: &[u8], log_position: i64) -> (i64, bool) {
+    fn apply(&mut self, name: i64, bid: &Bid, bytes: &[u8], log_position: i64) -> (i64, bool) {
         if let Some(applied) = self.applied.get(name) {
             return applied;
         }
@@ -149,7 +149,7 @@ impl ClusteredService for Auction {
             return Ok(());
         };
         let name = bid.name(session.map(|session| session.id()));
-        let (number, is_accepted) = self.apply((name, &bid), message, position);
+        let (number, is_accepted) = self.apply(name, &bid, message, position);
         let answer = Answer {
             bid_id: bid.id,
             winner: self.winner,

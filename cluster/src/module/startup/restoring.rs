@@ -129,8 +129,8 @@ impl SnapshotLoader {
         now: Now,
     ) -> Result<bool, SnapshotError> {
         let Some(replay) = &mut self.replay else {
-            let recording = (part.recording_id, part.end);
-            let replay = SnapshotReplay::begin(aeron, &self.archive, recording, now)?;
+            let replay =
+                SnapshotReplay::begin(aeron, &self.archive, part.recording_id, part.end, now)?;
             self.replay = Some(Box::new(replay));
             return Ok(false);
         };

@@ -66,7 +66,7 @@ impl Purger {
         let world = &mut self.world;
         world.context.purge_delay.0 = 0;
         self.retention
-            .begin(&self.log, (1, 0), world.context.minimum_age(world.now, 0));
+            .begin(&self.log, 1, 0, world.context.minimum_age(world.now, 0));
     }
 
     /// Runs `TURNS` duty cycles, and returns each new start position of the log that the member
@@ -75,8 +75,9 @@ impl Purger {
         let turn = |_| {
             self.world.turn(&mut []);
             let world = &mut self.world;
-            let log = (&mut self.log, Some(0));
-            let polled = self.retention.poll(&mut world.link, log, world.now.mono_ns);
+            let polled =
+                self.retention
+                    .poll(&mut world.link, &mut self.log, Some(0), world.now.mono_ns);
             polled.unwrap().map(|purged| purged.log_start)
         };
         (0..TURNS).filter_map(turn).collect()

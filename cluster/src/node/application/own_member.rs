@@ -152,10 +152,10 @@ impl OwnMember {
         let module = &settings.cluster.context;
         let members = module.members.as_ref();
         let own = members.and_then(|it| Some((it, it.get(module.member_id)?)));
-        let (own_module, own) = self.module.as_ref().zip(own).ok_or_else(no_member)?;
+        let (own_module, (members, own)) = self.module.as_ref().zip(own).ok_or_else(no_member)?;
         // A service in another process may be Aeron's, which would not respond over IPC as the module does.
         let has_all_services = self.applied_positions.len() >= module.service_count;
-        let context = context(module, own, own_module.stream_id, has_all_services);
+        let context = context(module, members, own, own_module.stream_id, has_all_services);
         let client = context.and_then(|context| {
             ClusterClient::new(ClusterContext {
                 egress_stream_id: local::egress_stream_id(rng.i32(..)),
@@ -181,7 +181,8 @@ fn no_member() -> NodeError {
 /// Derives a client's settings from those of its member, which listens on the IPC stream `stream_id`.
 fn context(
     module: &ModuleContext,
-    (members, own): (&Members, &Member),
+    members: &Members,
+    own: &Member,
     stream_id: i32,
     has_ipc_egress: bool,
 ) -> Result<ClusterContext, ClusterError> {
@@ -233,8 +234,14 @@ mod tests {
             ingress_channel: ingress_channel.to_owned(),
             ..ModuleContext::default()
         };
-        let own = (&members, members.get(1).unwrap());
-        let it = context(&module, own, 7, has_ipc_egress).unwrap();
+        let it = context(
+            &module,
+            &members,
+            members.get(1).unwrap(),
+            7,
+            has_ipc_egress,
+        )
+        .unwrap();
         [it.ingress_channel, it.ingress_endpoints, it.egress_channel]
     }
 

@@ -29,7 +29,8 @@ const STRIPPED: [&str; 3] = [
 /// Checks every setting of a section whose key ends in `_channel`. Interfaces are checked only if
 /// `has_driver`, because a driver in another process may be in another network namespace.
 pub(crate) fn check<S: Settings>(
-    (name, section): (&str, &S),
+    name: &str,
+    section: &S,
     settings: &NodeSettings,
     has_driver: bool,
 ) -> Result<(), NodeError> {
@@ -47,7 +48,7 @@ pub(crate) fn check<S: Settings>(
                         .filter(|_| has_driver)
                         .map(|it| (setting.clone(), it)),
                 );
-                fault_of_protection((key, &channel), settings, has_driver).map(str::to_owned)
+                fault_of_protection(key, &channel, settings, has_driver).map(str::to_owned)
             }
             Err(fault) => Some(fault.to_string()),
         };
@@ -65,7 +66,8 @@ pub(crate) fn check<S: Settings>(
 
 /// Returns why a channel would be less protected than its `ats` and `peers` demand, if it would.
 fn fault_of_protection(
-    (key, channel): (&str, &str),
+    key: &str,
+    channel: &str,
     settings: &NodeSettings,
     has_driver: bool,
 ) -> Option<&'static str> {
@@ -172,7 +174,7 @@ mod tests {
                 (NodeSettings::default(), format!("aeron:udp?{parameter}"));
             settings.encryption.mode = Some(mode);
             settings.cluster.set(key, &channel).unwrap();
-            let checked = check(("cluster", &settings.cluster), &settings, true);
+            let checked = check("cluster", &settings.cluster, &settings, true);
             assert_eq!(checked.is_ok(), is_valid, "{key}={channel}");
         }
     }

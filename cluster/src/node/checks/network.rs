@@ -75,9 +75,9 @@ fn elsewhere() -> Finding {
 pub(super) fn channels(subject: &Subject<'_>) -> Finding {
     let (settings, is_local) = (subject.settings, subject.endpoints.is_some());
     let checked = subject.parts.iter().try_for_each(|part| match part {
-        Part::Archive => channels::check(("archive", &settings.archive), settings, is_local),
-        Part::Member => channels::check(("cluster", &settings.cluster), settings, is_local),
-        Part::Backup => channels::check(("backup", &settings.backup), settings, is_local),
+        Part::Archive => channels::check("archive", &settings.archive, settings, is_local),
+        Part::Member => channels::check("cluster", &settings.cluster, settings, is_local),
+        Part::Backup => channels::check("backup", &settings.backup, settings, is_local),
     });
     Finding::of(checked, "they are valid")
 }

@@ -35,8 +35,8 @@ impl OwnNode {
         match stat.map(|it| it.sample(Now::read())) {
             Ok(sample) if sample.life == Life::Alive => {
                 let cnc = fs::metadata(aeron_dir.join(CNC_FILE)).ok();
-                let cnc = cnc.map(|it| (it.ino(), it.uid()));
-                let found = cnc.and_then(|it| find(&Host::new("/"), sample.pid, it));
+                let found =
+                    cnc.and_then(|it| find(&Host::new("/"), sample.pid, it.ino(), it.uid()));
                 found.map_or(Self::Unknown, Self::Running)
             }
             Ok(_) | Err(StatError::NoDriver { .. }) => Self::Stopped,
@@ -57,7 +57,7 @@ impl OwnNode {
 
 /// Returns the id that this process sees for a driver's process, which has the id `own_id` in its own PID
 /// namespace. Other processes may have that id too, so it must also have mapped the `CnC` file.
-fn find(host: &Host, own_id: i64, (inode, owner): (u64, u32)) -> Option<i64> {
+fn find(host: &Host, own_id: i64, inode: u64, owner: u32) -> Option<i64> {
     let is_driver = |pid: &i64| {
         let status = host.read(&format!("proc/{pid}/status"))?;
         let last = |key| {
@@ -96,14 +96,18 @@ mod tests {
             ("proc/80/maps", &maps(6)),
             ("proc/90/status", "Uid:\t9\t9\t9\t9\nNSpid:\t90"),
         ]);
-        for (own_id, cnc, expected) in [
+        for (own_id, (inode, owner), expected) in [
             (1, (5, 0), Some(70)),
             (1, (6, 0), Some(80)),
             (1, (7, 0), None),
             (90, (7, 9), Some(90)),
             (90, (7, 8), None),
         ] {
-            assert_eq!(find(&host, own_id, cnc), expected, "{own_id} {cnc:?}");
+            assert_eq!(
+                find(&host, own_id, inode, owner),
+                expected,
+                "{own_id} {inode} {owner}"
+            );
         }
     }
 }

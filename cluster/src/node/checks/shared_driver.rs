@@ -147,15 +147,29 @@ impl Claim {
         }
         // A driver binds an endpoint once for all of its clients, so a port in use is no error.
         if let Some(own) = own_member(settings) {
-            let ingress = (&*context.ingress_channel, context.ingress_stream_id);
-            claims.extend(Self::of_udp("ingress", &own.ingress, ingress));
-            let consensus = (&*context.consensus_channel, context.consensus_stream_id);
-            claims.extend(Self::of_udp("consensus", &own.consensus, consensus));
+            claims.extend(Self::of_udp(
+                "ingress",
+                &own.ingress,
+                &context.ingress_channel,
+                context.ingress_stream_id,
+            ));
+
+            claims.extend(Self::of_udp(
+                "consensus",
+                &own.consensus,
+                &context.consensus_channel,
+                context.consensus_stream_id,
+            ));
             let server = &settings.archive.server;
             let channel = Some(&*server.control_channel).filter(|it| !it.is_empty());
-            let archive = (channel.unwrap_or("aeron:udp"), server.control_stream_id);
+            let channel = channel.unwrap_or("aeron:udp");
             if server.control_channel_enabled {
-                claims.extend(Self::of_udp("archive", &own.archive, archive));
+                claims.extend(Self::of_udp(
+                    "archive",
+                    &own.archive,
+                    channel,
+                    server.control_stream_id,
+                ));
             }
         }
         claims
@@ -170,7 +184,7 @@ impl Claim {
     }
 
     /// Returns `None` for a channel that is not UDP, and for an ephemeral port.
-    fn of_udp(name: &str, endpoint: &str, (channel, stream_id): (&str, i32)) -> Option<Self> {
+    fn of_udp(name: &str, endpoint: &str, channel: &str, stream_id: i32) -> Option<Self> {
         let channel = ChannelUri::parse(channel).ok().filter(ChannelUri::is_udp)?;
         let endpoint = channel.get(keys::ENDPOINT).unwrap_or(endpoint);
         (!endpoint.ends_with(":0")).then(|| Self {

@@ -17,7 +17,7 @@ pub struct Flag {
 
 impl Flag {
     /// Creates a setting from a dedicated flag such as `--dir`. Error messages use `spelling`.
-    pub fn named(spelling: &str, (section, key): (&str, &str), value: &str) -> Self {
+    pub fn named(spelling: &str, section: &str, key: &str, value: &str) -> Self {
         Self {
             spelling: spelling.to_owned(),
             section: section.to_owned(),
@@ -46,7 +46,7 @@ impl Flag {
             });
         };
         let spelling = format!("--set {section}.{key}");
-        Ok(Self::named(&spelling, (section, key), value))
+        Ok(Self::named(&spelling, section, key, value))
     }
 
     /// Returns the flag as the user wrote it, without its value.

@@ -45,7 +45,8 @@ impl NodeSettings {
     /// [`NodeError::Settings`] if there is no such setting, or if it does not allow the value. The
     /// settings are then unchanged.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), NodeError> {
-        let flag = Flag::named(name, name.split_once('.').unwrap_or((name, "")), value);
+        let (section, key) = name.split_once('.').unwrap_or((name, ""));
+        let flag = Flag::named(name, section, key, value);
         sections::take_flag(self, &flag).map_err(NodeError::invalid)
     }
 

@@ -101,9 +101,9 @@ impl Dev {
         let mut nodes = Vec::new();
         for id in members.ids() {
             let driver = drivers.path().join(format!("node-{id}"));
-            nodes.push(NodeProcess::start(&program, &flags, (&root, driver), id)?);
+            nodes.push(NodeProcess::start(&program, &flags, &root, driver, id)?);
         }
-        let text = |nodes: &[NodeProcess]| self.instructions((&word, dev), &root, &members, nodes);
+        let text = |nodes: &[NodeProcess]| self.instructions(&word, dev, &root, &members, nodes);
         let watched = watch(&mut nodes, &signals, text);
         let stopped = process::stop_all(&mut nodes);
         watched.and(stopped)?;
@@ -158,7 +158,8 @@ impl Dev {
     /// Returns the text for a running cluster.
     fn instructions(
         &self,
-        (word, dev): (&str, DevProgram<'_>),
+        word: &str,
+        dev: DevProgram<'_>,
         root: &Path,
         members: &Members,
         nodes: &[NodeProcess],

@@ -60,7 +60,8 @@ impl NodeProcess {
     pub(super) fn start(
         program: &Path,
         flags: &[&str],
-        (root, driver): (&Path, PathBuf),
+        root: &Path,
+        driver: PathBuf,
         id: i32,
     ) -> Result<Self, NodeError> {
         let mut command = Command::new(program);

@@ -83,7 +83,8 @@ impl Event {
     pub(super) fn decode(
         &mut self,
         entry: &[u8],
-        (position, entry_end): (i64, i64),
+        position: i64,
+        entry_end: i64,
     ) -> Result<(), Malformed> {
         use {EventKind as K, LogEvent as E};
         let mut payload: &[u8] = &[];

@@ -116,7 +116,7 @@ impl Events {
         if end > self.verified {
             self.verify(end)?;
         }
-        let decoded = self.event.decode(self.batch.advance(), (position, end));
+        let decoded = self.event.decode(self.batch.advance(), position, end);
         let failed = |cause| self.log.files.damaged_log(begin, Some(end), cause);
         decoded.map(|()| true).map_err(failed)
     }

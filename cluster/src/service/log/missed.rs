@@ -37,8 +37,10 @@ enum Step {
 impl MissedReplay {
     /// Starts to replay a range of the log's recording.
     pub(crate) fn begin(
-        (aeron, archive): (&Aeron, &ArchiveLogin),
-        (recording_id, stretch): (i64, Range<i64>),
+        aeron: &Aeron,
+        archive: &ArchiveLogin,
+        recording_id: i64,
+        stretch: Range<i64>,
         now: Now,
     ) -> Result<Self, SnapshotError> {
         Ok(Self {
@@ -58,8 +60,8 @@ impl MissedReplay {
         match &mut self.step {
             Step::Connect(connect) => {
                 if let Some(session) = connect.poll(aeron, now)? {
-                    let stretch = (self.recording_id, self.stretch.clone());
-                    let replaying = Replaying::new(Box::new(session), stretch);
+                    let replaying =
+                        Replaying::new(Box::new(session), self.recording_id, self.stretch.clone());
                     self.step = Step::Replaying(Box::new(replaying));
                 }
             }

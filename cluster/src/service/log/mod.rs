@@ -167,8 +167,8 @@ impl Joining {
         now: Now,
     ) -> Result<Step, ContainerError> {
         let recording_id = self.join.recording_id.unwrap_or(-1);
-        let stretch = (recording_id, state.standing().log_position..to);
-        match MissedReplay::begin((state.aeron(), archive), stretch, now) {
+        let stretch = state.standing().log_position..to;
+        match MissedReplay::begin(state.aeron(), archive, recording_id, stretch, now) {
             Ok(missed) => Ok(Step::MissedReplay(Box::new(missed), ahead)),
             Err(source) => {
                 self.fail(now);

@@ -38,7 +38,8 @@ impl Outlet {
     pub(super) fn poll(
         &mut self,
         aeron: &Aeron,
-        (channel, stream_id): (&str, i32),
+        channel: &str,
+        stream_id: i32,
         now_ns: i64,
     ) -> Result<Option<&mut ExclusivePublication>, ClientError> {
         let is_overdue = now_ns >= self.since_ns.saturating_add(RECONNECT_NS);

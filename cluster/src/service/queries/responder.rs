@@ -344,8 +344,9 @@ impl<'a> Sink<'a> {
             return (egress.available_window() > Some(0)).then_some(Self::Egress(egress));
         }
         let channel = (session.ipc_channel.as_deref()).unwrap_or(&session.response_channel);
-        let response = (channel, session.response_stream_id);
-        let polled = session.outlet.poll(aeron, response, now_ns);
+        let polled = session
+            .outlet
+            .poll(aeron, channel, session.response_stream_id, now_ns);
         let outlet = polled.unwrap_or_else(|source| {
             faults.push(ContainerError::Response { id, source });
             None

@@ -71,12 +71,13 @@ impl Safeguards {
     pub(super) fn enter(
         &mut self,
         state: &mut ServiceState,
-        (log_position, time): (i64, i64),
+        log_position: i64,
+        time: i64,
         service: &dyn ClusteredService,
     ) {
         if state.digest().is_interval_over(time) {
             timed(SlowKind::Digest, state, |state| {
-                self.publish_digest(state, (log_position, time), service)
+                self.publish_digest(state, log_position, time, service)
             });
         } else if self.checkpoints.is_requested() {
             self.checkpoint(state, service);
@@ -210,7 +211,8 @@ impl Safeguards {
     fn publish_digest(
         &mut self,
         state: &mut ServiceState,
-        (log_position, time): (i64, i64),
+        log_position: i64,
+        time: i64,
         service: &dyn ClusteredService,
     ) {
         let (standing, time_unit) = (*state.standing(), state.convention().time_unit);

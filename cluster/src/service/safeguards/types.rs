@@ -116,7 +116,8 @@ impl Safeguards {
         service: &dyn ClusteredService,
     ) {
         if state.has_clients() {
-            let parts = self.records.for_log(key_of(state), service);
+            let (service_id, version) = key_of(state);
+            let parts = self.records.for_log(service_id, version, service);
             state.module().queue_types(parts);
         }
     }
@@ -127,8 +128,9 @@ impl Safeguards {
         state: &ServiceState,
         service: &dyn ClusteredService,
     ) -> Vec<Vec<u8>> {
-        let key = key_of(state);
-        self.records.for_snapshot(key, types_of(service, key.1))
+        let (service_id, version) = key_of(state);
+        self.records
+            .for_snapshot(service_id, version, types_of(service, version))
     }
 
     /// Returns why a session's client no longer matches the service's types, if it does not.

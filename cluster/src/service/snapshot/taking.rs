@@ -201,15 +201,18 @@ impl Snapshots {
             }
         };
         let (aeron, context, now) = (state.aeron(), state.context(), cycle.now);
-        let stream = (
-            &*context.snapshot_channel,
-            context.snapshot_stream_id.unwrap_or(SERVICE_STREAM),
-        );
         let owner = state.standing().member_id.map(|member_id| Owner {
             cluster_id: state.context().cluster_id,
             member_id,
         });
-        let recording = match SnapshotRecording::begin(aeron, &self.archive, stream, owner, now) {
+        let recording = match SnapshotRecording::begin(
+            aeron,
+            &self.archive,
+            &context.snapshot_channel,
+            context.snapshot_stream_id.unwrap_or(SERVICE_STREAM),
+            owner,
+            now,
+        ) {
             Ok(recording) => recording,
             Err(error) => {
                 fail(state, at, error.into());

@@ -121,7 +121,8 @@ impl TypeRecords {
     /// Returns the parts of the record that a leader appends. The exact coding applies from there on.
     pub(in crate::service) fn for_log(
         &self,
-        (service_id, version): (i32, u16),
+        service_id: i32,
+        version: u16,
         service: &dyn ClusteredService,
     ) -> Vec<Vec<u8>> {
         let Some(typed) = types_of(service, version) else {
@@ -131,7 +132,8 @@ impl TypeRecords {
         let changes = self.revised.as_ref().unwrap_or(&self.changes);
         let conversions = self.conversions.announcing(service, version);
         Self::split(
-            (service_id, version),
+            service_id,
+            version,
             &Self::encode(changes, &shapes, true, Some(&conversions)),
         )
     }
@@ -139,14 +141,15 @@ impl TypeRecords {
     /// Returns the parts of the record in a snapshot.
     pub(in crate::service) fn for_snapshot(
         &self,
-        (service_id, version): (i32, u16),
+        service_id: i32,
+        version: u16,
         service: Option<&dyn TypedService>,
     ) -> Vec<Vec<u8>> {
         let recorded = Some(&*self.shapes).filter(|it| !it.is_empty());
         let shapes = recorded.or_else(|| service.map(TypedService::shapes));
         let exact = Some(&self.conversions).filter(|_| self.is_exact);
         let record = shapes.map(|it| Self::encode(&self.changes, it, self.is_in_log, exact));
-        Self::split((service_id, version), &record.unwrap_or_default())
+        Self::split(service_id, version, &record.unwrap_or_default())
     }
 
     /// Only a record with the exact coding has conversions.
@@ -180,7 +183,7 @@ impl TypeRecords {
         record
     }
 
-    fn split((service_id, version): (i32, u16), record: &[u8]) -> Vec<Vec<u8>> {
+    fn split(service_id: i32, version: u16, record: &[u8]) -> Vec<Vec<u8>> {
         let parts = record.chunks(PART_LENGTH);
         let count = u16::try_from(parts.len()).unwrap_or(0);
         let part = |(index, bytes)| TypesPart {
@@ -376,7 +379,7 @@ mod tests {
 
     #[test]
     fn a_record_counts_only_if_all_its_parts_arrive_in_order() {
-        let parts = with_change(vec![7; 2_500]).for_snapshot((0, 2), None);
+        let parts = with_change(vec![7; 2_500]).for_snapshot(0, 2, None);
         for (order, expected) in [
             (&[0, 1, 2][..], true),
             (&[0, 1, 0, 1, 2], true),

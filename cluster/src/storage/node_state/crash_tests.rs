@@ -63,7 +63,7 @@ fn crash_at_every_point(
         seen[at] = true;
         // A leftover temporary file must not prevent later writes.
         let mut again = open(&bench.disk);
-        again.propose(Ticket(9), 900, (1, 2));
+        again.propose(Ticket(9), 900, 1, 2);
         let mut bench = Bench::new(bench.disk, FILE_NAME);
         bench.run(&mut again.writer);
         assert_eq!(found(&bench.disk).map(|(term, _)| term), Some(900));
@@ -96,8 +96,8 @@ fn disk(term: i64, entry: NodeStateEntry) -> MemoryDisk {
 fn an_acknowledged_candidate_term_survives_any_crash_09_19_4_p() {
     crash_at_every_point(
         &disk(255, INTENT),
-        &[&|state| state.propose(Ticket(1), 256, (3, 4)), &|state| {
-            state.propose(Ticket(2), 511, (5, 6))
+        &[&|state| state.propose(Ticket(1), 256, 3, 4), &|state| {
+            state.propose(Ticket(2), 511, 5, 6)
         }],
         &[
             Some((255, INTENT)),
@@ -123,7 +123,7 @@ fn a_crash_in_the_first_write_leaves_no_file_or_one_with_the_impaired_flag_09_19
     crash_at_every_point(
         &MemoryDisk::default(),
         &[&|state| state.write(Ticket(1), FLAG), &|state| {
-            state.propose(Ticket(2), 5, (1, 2))
+            state.propose(Ticket(2), 5, 1, 2)
         }],
         &[None, Some((-1, FLAG)), Some((5, FLAG))],
     );

@@ -282,12 +282,7 @@ impl NodeState {
     }
 
     /// Queues a write of the candidate term. The stored term never decreases.
-    pub(crate) fn propose(
-        &mut self,
-        ticket: Ticket,
-        term: i64,
-        (timestamp, log_position): (i64, i64),
-    ) {
+    pub(crate) fn propose(&mut self, ticket: Ticket, term: i64, timestamp: i64, log_position: i64) {
         if term > self.candidate.term {
             self.candidate = Candidate {
                 term,

@@ -86,9 +86,9 @@ fn a_candidate_term_only_rises_09_19_4_p() {
     let mut state =
         NodeState::open_at(&mut OsDisk, fresh.path(), Durability::Taken, CACHE).unwrap();
     let ticket = Ticket(1);
-    state.propose(ticket, 5, (2_000, 0));
+    state.propose(ticket, 5, 2_000, 0);
     assert_eq!(state.candidate, PROMISED);
-    state.propose(ticket, 12, (3_000, 2_048));
+    state.propose(ticket, 12, 3_000, 2_048);
     assert_eq!(
         (state.candidate.term, state.candidate.log_position),
         (12, 2_048)

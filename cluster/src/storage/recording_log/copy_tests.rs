@@ -150,7 +150,7 @@ fn history(terms: i64, snapshots: i64) -> Vec<u8> {
             end: (term + 1 < terms).then_some((term + 1) * 960),
             event_in_log: false,
         };
-        entry_of(&term, STAMP, (0, 0))
+        entry_of(&term, STAMP, 0, 0)
     });
     let last = entries.clone().next_back().unwrap();
     let snapshots = (0..snapshots).map(|index| Entry {

@@ -335,7 +335,7 @@ impl RecordingLog {
         let there: BTreeSet<i64> = there.map(|one| one.leadership_term_id).collect();
         let missing = |term: &&TermEntry| !there.contains(&term.term);
         for term in self.planned.entries().iter().filter(missing) {
-            let entry = entry_of(term, stamp, (self.content.count, self.content.end));
+            let entry = entry_of(term, stamp, self.content.count, self.content.end);
             let bytes = entry.encode();
             self.content.end += bytes.len();
             self.content.count += 1;
@@ -431,7 +431,7 @@ const fn term_entry(entry: &Entry) -> TermEntry {
     }
 }
 
-const fn entry_of(term: &TermEntry, stamp: TermMetadata, (index, at): (usize, usize)) -> Entry {
+const fn entry_of(term: &TermEntry, stamp: TermMetadata, index: usize, at: usize) -> Entry {
     Entry {
         index,
         at,
@@ -468,7 +468,7 @@ fn rewritten(content: &Content, term_history: &PlannedHistory, stamp: TermMetada
     let terms = term_history
         .entries()
         .iter()
-        .map(|term| entry_of(term, stamp, (0, 0)));
+        .map(|term| entry_of(term, stamp, 0, 0));
     content_from_entries(kept.chain(terms))
 }
 

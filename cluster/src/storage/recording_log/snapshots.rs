@@ -331,10 +331,14 @@ impl RecordingLog {
     /// base position of the snapshot's term, and `stamp` has the log's new recording id.
     pub(crate) fn take_over(&mut self, set: &SnapshotSet, base: i64, stamp: TermMetadata) {
         let last_term = self.planned.entries().last().map_or(-1, |last| last.term);
-        let term = (set.at.leadership_term_id, base);
-        self.planned = PlannedHistory::of_snapshot(term, set.at.log_position, last_term);
+        self.planned = PlannedHistory::of_snapshot(
+            set.at.leadership_term_id,
+            base,
+            set.at.log_position,
+            last_term,
+        );
         let terms = self.planned.entries().iter();
-        self.content = content_from_entries(terms.map(|term| entry_of(term, stamp, (0, 0))));
+        self.content = content_from_entries(terms.map(|term| entry_of(term, stamp, 0, 0)));
         self.write_anew_with(set);
     }
 

@@ -159,7 +159,7 @@ impl Types {
 
     /// Compares these types with the `recorded` ones, with which data was stored.
     pub(super) fn compare_with_stored(&self, recorded: &[u8]) -> Verdict {
-        self.compare((recorded, 0), STORED, &ROOTS, Tolerance::Stored)
+        self.compare(recorded, 0, STORED, &ROOTS, Tolerance::Stored)
     }
 
     /// Compares a service that has these types with a client.
@@ -169,23 +169,19 @@ impl Types {
         exchange: Exchange,
         tolerance: Tolerance,
     ) -> Verdict {
-        self.compare((client, 0), CONNECTED, roots_of(exchange), tolerance)
+        self.compare(client, 0, CONNECTED, roots_of(exchange), tolerance)
     }
 
     /// Compares a client that has these types with a service.
     pub(super) fn compare_with_service(&self, service: &[u8], exchange: Exchange) -> Verdict {
-        self.compare(
-            (service, 1),
-            CONNECTED,
-            roots_of(exchange),
-            Tolerance::Client,
-        )
+        self.compare(service, 1, CONNECTED, roots_of(exchange), Tolerance::Client)
     }
 
     /// `side` is the index of the other shapes' owner in `sides`.
     fn compare(
         &self,
-        (other, side): (&[u8], usize),
+        other: &[u8],
+        side: usize,
         sides: [&str; 2],
         roots: &[Root],
         tolerance: Tolerance,

@@ -78,8 +78,20 @@ fn without_sessions(text: &str) -> String {
     Vec::from_iter(parts).join("session ")
 }
 
+/// A command of the page, and the output that the page shows for it.
+struct Example<'a> {
+    arguments: &'a str,
+    expected: &'a str,
+}
+
 /// Runs a command of the page, and expects the lines that the page shows, apart from log positions and sessions.
-fn run(project: &Project, (arguments, expected): (&str, &str)) {
+fn run(
+    project: &Project,
+    Example {
+        arguments,
+        expected,
+    }: Example<'_>,
+) {
     let output = project.command(arguments).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(output.status.success(), "{arguments}: {text}");
@@ -97,10 +109,16 @@ fn the_steps_print_what_the_page_shows() {
     // The `console` blocks of the page have commands, each followed by its output.
     let commands = blocks("console").flat_map(|block| block.split("$ target/debug/kv ").skip(1));
     let mut steps = commands.map(|command| command.split_once('\n').unwrap());
-    let mut step = || steps.next().unwrap();
+    let mut step = || {
+        let (arguments, expected) = steps.next().unwrap();
+        Example {
+            arguments,
+            expected,
+        }
+    };
     let mut project = Project::new("tutorial");
 
-    let dev = step().0.replace("10s", "1s");
+    let dev = step().arguments.replace("10s", "1s");
     project.start_dev(&dev);
     (0..3).for_each(|_| run(&project, step()));
     wait_for("a snapshot is taken", || {

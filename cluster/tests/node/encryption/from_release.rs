@@ -37,7 +37,7 @@ impl Cluster {
         }
         nodes.await_first_leader();
         let cluster = Self {
-            bidder: Bidder::start(test, &nodes, (32, 288)),
+            bidder: Bidder::start(test, &nodes, 32..=288),
             nodes,
             released,
         };

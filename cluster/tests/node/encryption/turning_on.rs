@@ -136,7 +136,7 @@ fn a_cluster_turns_encryption_on_under_load_and_then_reveals_no_bid_and_no_passw
     let nodes = Nodes::start_on(hosts, TEST, &more);
     nodes.await_first_leader();
     let mut cluster = Cluster {
-        bidder: Bidder::start(TEST, &nodes, (64, 288)),
+        bidder: Bidder::start(TEST, &nodes, 64..=288),
         nodes,
         keys,
     };

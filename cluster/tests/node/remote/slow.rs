@@ -294,7 +294,7 @@ fn a_disk_that_does_not_finish_a_write_is_named() {
 fn followers_that_do_not_run_are_named_by_their_leader_and_by_themselves() {
     let nodes = Nodes::start("slow-followers", 3, &[]);
     nodes.await_first_leader();
-    let bidder = Bidder::start("slow-followers", &nodes, (32, 288));
+    let bidder = Bidder::start("slow-followers", &nodes, 32..=288);
     nodes.until("both causes are named", || {
         bidder.await_more(&nodes, 100);
         let leader = nodes.await_leader();

@@ -212,7 +212,7 @@ fn a_cluster_with_a_roster_is_seeded_and_is_restored_from_its_backup() {
     for command in ["force --accept-loss", "static"] {
         cluster.expect(cluster.offline(0, command), 1, "copy a backup's data");
     }
-    backup.restore((&cluster.nodes.archive_dir(0), &cluster.nodes.cluster_dir(0)));
+    backup.restore(&cluster.nodes.data_dirs(0));
     cluster.expect(cluster.offline(0, "force --accept-loss"), 0, "only member");
     cluster.nodes.start_node(0);
     cluster.await_roles(&[0], &[]);

@@ -29,7 +29,7 @@ use crate::{
 
 const ALL: [usize; 3] = [0, 1, 2];
 const SOME: usize = 200;
-const SIZES: (usize, usize) = (32, 288);
+const SIZES: RangeInclusive<usize> = 32..=288;
 /// The type ids of the counters with the service's total, and with the version in force.
 const TOTAL: i32 = 1_231;
 const VERSION: i32 = 2_118;
@@ -362,7 +362,7 @@ fn an_old_build_stops_on_a_restored_backup_and_on_a_new_disk() {
         nodes.terminate(id);
         nodes.wipe(id);
         if is_restored {
-            backup.restore((&nodes.archive_dir(id), &nodes.cluster_dir(id)));
+            backup.restore(&nodes.data_dirs(id));
         }
         let logged = nodes.log(id).len();
         start(&mut nodes, id, Build::Old);

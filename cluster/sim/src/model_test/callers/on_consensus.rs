@@ -42,7 +42,9 @@ impl Callers {
             .filter_map(|it| Some((term(it)?.0, it.index)));
         match leaders.max() {
             Some(leader) if Some(leader) == self.leader => self.append(&world.members[leader.1]),
-            Some(leader) if Some(leader) > self.leader => self.elect(leader, world),
+            Some((term, index)) if Some((term, index)) > self.leader => {
+                self.elect(term, index, world)
+            }
             Some(_) | None => {}
         }
         while let Some((block, end)) = self.frames.get(self.committed)
@@ -85,7 +87,7 @@ impl Callers {
         }
     }
 
-    fn elect(&mut self, (term, index): (i64, usize), world: &mut World) {
+    fn elect(&mut self, term: i64, index: usize, world: &mut World) {
         let blocks = &world.members[index].disk.log.blocks;
         let shared = (self.frames.iter().zip(blocks)).take_while(|((ours, _), its)| ours == *its);
         self.frames.truncate(shared.count());

@@ -256,7 +256,7 @@ impl Reads {
                 message,
                 ..
             } = self.flying.remove(at);
-            if !Rosters::admits(world, (from, sender), index) {
+            if !Rosters::admits(world, from, sender, index) {
                 continue;
             }
             if let ReadMessage::Grant(grant) = message {
@@ -287,7 +287,7 @@ impl Reads {
             return;
         };
         if let Some(fault) = self.plan.fault {
-            fault.plant(&mut view, message.as_mut(), reader, (world, member));
+            fault.plant(&mut view, message.as_mut(), reader, world, member);
         }
         let mut outputs = std::mem::take(&mut self.outputs);
         if let Some(message) = &message {
@@ -384,7 +384,8 @@ impl ReadFault {
         view: &mut View<'_>,
         message: Option<&mut ReadMessage>,
         reader: &Reader,
-        (world, member): (&World, &ModelMember),
+        world: &World,
+        member: &ModelMember,
     ) {
         match (self, message) {
             (Self::NoGate, _) => {
@@ -419,6 +420,11 @@ impl ReadFault {
 
 fn view_of(member: &ModelMember, now_ns: i64) -> Option<View<'_>> {
     let (process, settings) = (member.process.as_ref()?, &member.settings);
-    let both = (&process.common, &process.state);
-    Some(View::of(settings.member_id, settings.rules, both, now_ns))
+    Some(View::of(
+        settings.member_id,
+        settings.rules,
+        &process.common,
+        &process.state,
+        now_ns,
+    ))
 }

@@ -140,7 +140,8 @@ impl Rosters {
     /// Returns whether member `to` accepts a message with this trailer (K 2).
     pub(crate) fn admits(
         world: &mut World,
-        (from, sender): (usize, Option<Sender>),
+        from: usize,
+        sender: Option<Sender>,
         to: usize,
     ) -> bool {
         let (now_ns, id) = (world.now_ns(), world.members[from].settings.member_id);
@@ -152,7 +153,7 @@ impl Rosters {
         if process(world, flight.to).is_none() {
             return world.step(flight.to, ExecutorInput::Message(flight.packet));
         }
-        if !Self::admits(world, (flight.from, flight.sender), flight.to) {
+        if !Self::admits(world, flight.from, flight.sender, flight.to) {
             return;
         }
         let is_report = matches!(flight.packet, Packet::AppendPosition(_));
@@ -203,9 +204,7 @@ impl Rosters {
     /// Gives a member an operator's request, and returns its answer.
     pub(super) fn request(world: &mut World, index: usize, changes: &[Change]) -> Option<Answer> {
         let process = observed(world, index)?;
-        let answer = process
-            .membership
-            .on_request((changes, false), &process.view);
+        let answer = process.membership.on_request(changes, false, &process.view);
         perform_all(world, index);
         Some(answer)
     }

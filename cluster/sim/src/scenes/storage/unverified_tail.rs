@@ -256,7 +256,7 @@ fn without_syncs_no_damaged_copy_replaces_the_sound_ones() {
 }
 
 /// Turns the messages that begin with this block length and template id into ones that no member knows.
-fn garble(scene: &mut Scene, (block_length, template_id): (u16, u16)) {
+fn garble(scene: &mut Scene, block_length: u16, template_id: u16) {
     let header = [block_length, template_id].map(u16::to_le_bytes).concat();
     scene.set_wire(move |datagram| {
         for frame in datagram.bytes.chunks_mut(32) {
@@ -272,14 +272,14 @@ fn garble(scene: &mut Scene, (block_length, template_id): (u16, u16)) {
 fn silence_does_not_cost_the_last_sound_copy() {
     const QUERY: (u16, u16) = (44, 1057);
     const ANSWER: (u16, u16) = (52, 1058);
-    for lost in [QUERY, ANSWER] {
+    for (block_length, template_id) in [QUERY, ANSWER] {
         let mut scene = scene_with(unsynced_and_bare);
         let (tail, [keeper, other]) = (append_tail(&mut scene), scene.followers);
         lose_checksums(&mut scene, keeper, &tail);
         for member in [scene.leader, other] {
             damage_payload(&mut scene, member, &tail, 1);
         }
-        garble(&mut scene, lost);
+        garble(&mut scene, block_length, template_id);
         scene.stage.start(keeper);
         scene.pass_seconds(7);
         scene.mend_wire();
@@ -328,7 +328,7 @@ fn without_syncs_a_tail_is_copied_again_from_a_leader_that_ignores_the_compariso
     let (tail, member) = (append_tail(&mut scene), scene.followers[0]);
     lose_checksums(&mut scene, member, &tail);
     damage_payload(&mut scene, member, &tail, 1);
-    garble(&mut scene, (44, 1057));
+    garble(&mut scene, 44, 1057);
     scene.assert_heals_on_start([member]);
     let saved = scene.saved_lengths(member);
     assert!(

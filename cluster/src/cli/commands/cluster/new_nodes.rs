@@ -202,7 +202,7 @@ impl<'a> NewNode<'a> {
             (("membership", "founder"), ""),
             (("membership", "reach"), ""),
         ]
-        .map(|(place, value)| Flag::named("--like", place, value));
+        .map(|((section, key), value)| Flag::named("--like", section, key, value));
         let mut lines = changed_lines(&read(path, &flags)?);
         for line in &mut lines {
             if let Some(dir) = config_dir {

@@ -178,7 +178,7 @@ mod tests {
         }
     }
 
-    fn screen(view: &mut View, picture: &Picture, (width, height): (u16, u16)) -> Vec<String> {
+    fn screen(view: &mut View, picture: &Picture, width: u16, height: u16) -> Vec<String> {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
         let drawn = terminal.draw(|frame| view.render(picture, frame)).unwrap();
         let text = |cells: &[Cell]| cells.iter().map(Cell::symbol).collect::<String>();
@@ -199,7 +199,7 @@ mod tests {
             for key in keys.chars() {
                 assert!(view.press(Key::Char(key), &picture).is_continue());
             }
-            let screen = screen(&mut view, &picture, (80, 24));
+            let screen = screen(&mut view, &picture, 80, 24);
             assert_eq!([6, 7, 8].map(|at| &screen[at]), expected, "{keys}");
         }
         assert!(view.press(Key::Char('q'), &picture).is_break());
@@ -212,7 +212,7 @@ mod tests {
             for key in [Key::Down, Key::Down, Key::PageDown, Key::Right] {
                 assert!(view.press(key, &picture).is_continue());
             }
-            let screen = screen(&mut view, &picture, (height, height));
+            let screen = screen(&mut view, &picture, height, height);
             assert_eq!(screen.len(), usize::from(height));
             assert_eq!(
                 screen.iter().any(|line| line.ends_with("Quiet")),

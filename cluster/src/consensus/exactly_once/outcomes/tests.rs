@@ -8,7 +8,7 @@ const SMALL: Limits = Limits {
     total: 100 << 10,
 };
 
-fn bind(kept: &mut KeptOutcomes, (session, caller): (i64, i64), count: i64, wanted: i64) {
+fn bind(kept: &mut KeptOutcomes, session: i64, caller: i64, count: i64, wanted: i64) {
     kept.on_bound(&CallerBound {
         cluster_session_id: session,
         caller: CallerId(caller, caller),
@@ -26,7 +26,7 @@ fn bound(limits: Limits) -> KeptOutcomes {
         limits,
         ..KeptOutcomes::default()
     };
-    (1..=2).for_each(|id| bind(&mut kept, (id, id), 0, i64::MAX));
+    (1..=2).for_each(|id| bind(&mut kept, id, id, 0, i64::MAX));
     kept
 }
 
@@ -90,7 +90,7 @@ fn a_snapshot_shares_the_outcomes_and_keeps_those_of_its_moment() {
 fn the_largest_usual_window_is_kept_whole_and_follows_its_caller() {
     let mut kept = bound(Limits::default());
     apply(&mut kept, 1, 1..=65_536);
-    bind(&mut kept, (7, 1), 65_536, 1);
+    bind(&mut kept, 7, 1, 65_536, 1);
     assert_eq!(check(&kept, 7, 1), [1, 1, 65_536]);
     assert_eq!(check(&kept, 7, 60_001), [60_001, 60_001, 65_536]);
     assert_eq!(kept.since(1, 1).count(), 0);
@@ -184,7 +184,7 @@ fn only_offers_to_the_sender_during_its_request_are_kept() {
 fn a_client_that_does_not_ask_for_outcomes_has_none_kept() {
     let mut kept = bound(SMALL);
     apply(&mut kept, 1, 1..=5);
-    bind(&mut kept, (3, 1), 5, 0);
+    bind(&mut kept, 3, 1, 5, 0);
     apply(&mut kept, 3, 6..=9);
     assert_eq!((kept.length, kept.since(3, 1).count()), (0, 0));
 }

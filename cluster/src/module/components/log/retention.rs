@@ -150,9 +150,13 @@ impl LogRetention {
     /// Starts a round of purging.
     fn begin(&mut self, needs: &LogRetentionNeeds<'_>) {
         let context = needs.context;
-        let kept = (context.snapshots_kept, context.service_count);
         let age = context.minimum_age(*needs.now, needs.log.latest_time());
-        self.retention.begin(needs.recording_log, kept, age);
+        self.retention.begin(
+            needs.recording_log,
+            context.snapshots_kept,
+            context.service_count,
+            age,
+        );
         self.held_for = None;
     }
 
@@ -169,8 +173,12 @@ impl LogRetention {
         let retention = &mut self.retention;
         let before = retention.stage();
         let was_busy = retention.is_busy();
-        let log = (&mut *needs.recording_log, needs.recording.id());
-        match retention.poll(needs.archive, log, needs.now.mono_ns) {
+        match retention.poll(
+            needs.archive,
+            needs.recording_log,
+            needs.recording.id(),
+            needs.now.mono_ns,
+        ) {
             Ok(None) if was_busy && retention.is_idle() => self.failure = None,
             Ok(None) => {}
             Ok(Some(Purged { log_start, files })) => {

@@ -114,7 +114,7 @@ impl ChangeRequests {
                 let answer = (membership.stored().roster().filter(|_| leads))
                     .and_then(|it| self.history.intercept(&changes, request.first_version, it))
                     .unwrap_or_else(|| {
-                        membership.on_request((&changes, request.is_accepted), &self.view)
+                        membership.on_request(&changes, request.is_accepted, &self.view)
                     });
                 if matches!(answer, Answer::Accepted(_)) && !request.is_accepted {
                     let changes: Vec<_> = changes.iter().map(Change::to_string).collect();

@@ -36,8 +36,13 @@ needs! {
 
 impl<'a> ReadsNeeds<'a> {
     fn view(&self) -> View<'a> {
-        let both = (self.election.common(), self.election.state());
-        View::of(self.own.id, self.context.rules, both, self.now.mono_ns)
+        View::of(
+            self.own.id,
+            self.context.rules,
+            self.election.common(),
+            self.election.state(),
+            self.now.mono_ns,
+        )
     }
 }
 

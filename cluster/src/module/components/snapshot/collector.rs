@@ -76,7 +76,7 @@ impl Component for Collector {
             let searched = store.search(needs.archive, log, needs.recording.id());
             needs.faults.check(searched);
         }
-        let polled = store.poll(needs.archive, (log, !is_taking), self.polled_ns);
+        let polled = store.poll(needs.archive, log, !is_taking, self.polled_ns);
         needs.faults.check(polled);
         Ok(work.into())
     }

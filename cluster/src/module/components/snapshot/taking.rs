@@ -156,9 +156,15 @@ impl PendingSnapshot {
             let set = set_of(self.at, &acks)?;
             let (aeron, archive, now) = (needs.aeron, needs.local_login, *needs.now);
             let stream_id = needs.context.snapshot_stream_id.unwrap_or(MODULE_STREAM);
-            let stream = (&*needs.context.snapshot_channel, stream_id);
             let owner = Some(needs.context.snapshot_owner());
-            let recording = SnapshotRecording::begin(aeron, archive, stream, owner, now)?;
+            let recording = SnapshotRecording::begin(
+                aeron,
+                archive,
+                &needs.context.snapshot_channel,
+                stream_id,
+                owner,
+                now,
+            )?;
             self.step = Step::Own(Box::new(recording), std::mem::take(pieces), set);
         }
         if let Step::Own(recording, pieces, set) = &mut self.step {

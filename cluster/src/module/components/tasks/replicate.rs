@@ -90,7 +90,13 @@ impl Replicate {
         let Some(origin) = &self.origin else {
             return Ok(None);
         };
-        let (wanted, own) = ((self.recording_id, self.to), needs.recording.id());
-        Ok(origin.ask(&mut self.order, wanted, own, needs.archive)?)
+        let own = needs.recording.id();
+        Ok(origin.ask(
+            &mut self.order,
+            self.recording_id,
+            self.to,
+            own,
+            needs.archive,
+        )?)
     }
 }

@@ -20,10 +20,10 @@ impl Machine {
     /// Returns hosts with version 1, with version 2 and with both, each also as a container sees it.
     fn all() -> impl Iterator<Item = Self> {
         let versions = [(true, false), (false, true), (true, true)].into_iter();
-        versions.flat_map(|versions| ["/", "/a"].map(|root| Self::new(versions, root)))
+        versions.flat_map(|(first, second)| ["/", "/a"].map(|root| Self::new(first, second, root)))
     }
 
-    fn new((has_first, has_second): (bool, bool), mount_root: &'static str) -> Self {
+    fn new(has_first: bool, has_second: bool, mount_root: &'static str) -> Self {
         let names = ["/a/b/c", "/a/b", "/a", "/"].into_iter();
         let visible = names.filter_map(|it| Some((it, it.strip_prefix(mount_root)?)));
         let machine = Self {
@@ -59,22 +59,27 @@ impl Machine {
         Host::new(self.root.path()).write(file, text);
     }
 
-    /// Writes the file of the host's version, of the two that are given, in the cgroup at `level`.
-    fn set(&self, level: usize, first: (&str, &str), second: (&str, &str)) {
-        let (file, text) = if self.is_first_version { first } else { second };
-        let controller = file.split('.').next().filter(|_| self.is_first_version);
-        let (mount, below) = (controller.unwrap_or(""), self.visible[level].1);
-        self.write(&format!("c g/v{mount}/{below}/{file}"), text);
+    /// Writes a file of version 1 in the cgroup at `level`, if that version has the host's controllers.
+    fn set_first(&self, level: usize, file: &str, text: &str) {
+        if self.is_first_version {
+            let (controller, below) = (file.split('.').next().unwrap(), self.visible[level].1);
+            self.write(&format!("c g/v{controller}/{below}/{file}"), text);
+        }
+    }
+
+    /// Like `set_first`, for version 2.
+    fn set_second(&self, level: usize, file: &str, text: &str) {
+        if !self.is_first_version {
+            let below = self.visible[level].1;
+            self.write(&format!("c g/v/{below}/{file}"), text);
+        }
     }
 
     fn limit_memory(&self, level: usize, limit: Option<u64>) {
         let first = limit.unwrap_or(9_223_372_036_854_771_712).to_string();
         let second = limit.map_or_else(|| "max".to_owned(), |it| it.to_string());
-        self.set(
-            level,
-            ("memory.limit_in_bytes", &first),
-            ("memory.max", &second),
-        );
+        self.set_first(level, "memory.limit_in_bytes", &first);
+        self.set_second(level, "memory.max", &second);
     }
 
     fn run(&self, check: fn(&Subject<'_>) -> Finding, node: OwnNode) -> Finding {
@@ -130,14 +135,12 @@ fn kills_and_the_limits_of_only_one_version_count() {
     for machine in Machine::all() {
         machine.limit_memory(1, Some(1 << 40));
         let kills = "under_oom 0\noom_kill 3";
-        machine.set(0, ("memory.oom_control", kills), ("memory.events", kills));
+        machine.set_first(0, "memory.oom_control", kills);
+        machine.set_second(0, "memory.events", kills);
         assert_found(&machine.run(memory, NODE), Status::Warn, "killed 3");
         let inherited = format!("cache 0\nhierarchical_memory_limit {MIB}");
-        machine.set(
-            0,
-            ("memory.stat", &inherited),
-            ("memory.high", &MIB.to_string()),
-        );
+        machine.set_first(0, "memory.stat", &inherited);
+        machine.set_second(0, "memory.high", &MIB.to_string());
         assert_found(&machine.run(memory, NODE), Status::Fail, "1.05 MB");
     }
 }
@@ -146,13 +149,11 @@ fn kills_and_the_limits_of_only_one_version_count() {
 fn the_lowest_quota_counts_against_the_nodes_own_cpuset() {
     for machine in Machine::all() {
         let set = |level, quota: Option<&str>| {
-            machine.set(level, ("cpu.cfs_period_us", "50000"), ("cpu.weight", "100"));
+            machine.set_first(level, "cpu.cfs_period_us", "50000");
+            machine.set_second(level, "cpu.weight", "100");
             let second = format!("{} 50000", quota.unwrap_or("max"));
-            machine.set(
-                level,
-                ("cpu.cfs_quota_us", quota.unwrap_or("-1")),
-                ("cpu.max", &second),
-            );
+            machine.set_first(level, "cpu.cfs_quota_us", quota.unwrap_or("-1"));
+            machine.set_second(level, "cpu.max", &second);
         };
         set(0, None);
         assert_found(&machine.run(cpu_quota, NODE), Status::Ok, "no CPU quota");
@@ -169,11 +170,8 @@ fn the_lowest_quota_counts_against_the_nodes_own_cpuset() {
             Status::Ok,
             "no CPU quota",
         );
-        machine.set(
-            1,
-            ("cpuset.effective_cpus", "4,6"),
-            ("cpuset.cpus.effective", "4,6"),
-        );
+        machine.set_first(1, "cpuset.effective_cpus", "4,6");
+        machine.set_second(1, "cpuset.cpus.effective", "4,6");
         assert_found(&machine.run(cpu_quota, NODE), Status::Ok, "2 cores");
         let cores = cores_of_node(&Host::new(machine.root.path()), NODE);
         assert_eq!(cores, Some(vec![Core(4), Core(6)]));
@@ -184,7 +182,8 @@ fn the_lowest_quota_counts_against_the_nodes_own_cpuset() {
 fn a_node_needs_room_for_its_threads() {
     for machine in Machine::all() {
         for (limit, status) in [("max", Status::Ok), ("64", Status::Ok), ("5", Status::Warn)] {
-            machine.set(2, ("pids.max", limit), ("pids.max", limit));
+            machine.set_first(2, "pids.max", limit);
+            machine.set_second(2, "pids.max", limit);
             assert_found(&machine.run(tasks, NODE), status, "threads");
         }
     }

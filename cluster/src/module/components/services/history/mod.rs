@@ -174,7 +174,9 @@ impl Component for History {
 
 impl History {
     fn on_checkpoint(&mut self, own: Checkpoint, needs: &mut HistoryNeeds<'_>) {
-        let stored = needs.checkpoints.first_from(own.service_id, own.place());
+        let stored = needs
+            .checkpoints
+            .first_from(own.service_id, own.timestamp, own.position);
         // A long state is hashed so rarely that its first digest may follow the end of the comparison.
         let is_late = own.is_of_whole_state()
             && needs.election.following().is_some()
@@ -287,8 +289,9 @@ impl HistoryNeeds<'_> {
         if !is_trusted || self.members.get(query.member_id).is_none() {
             return;
         }
-        let place = (query.timestamp, query.position);
-        let stored = self.checkpoints.first_from(query.service_id, place);
+        let stored = self
+            .checkpoints
+            .first_from(query.service_id, query.timestamp, query.position);
         let answer = CheckpointAnswer {
             position: query.position,
             service_id: query.service_id,
