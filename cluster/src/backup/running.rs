@@ -469,9 +469,8 @@ impl Backup {
         let newest = self.copied.as_ref().map(|copied| copied.at.log_position);
         let named = self.stored.log().snapshot().map(|it| it.log_position);
         let offer = offer.filter(|it| {
-            newest
-                .max(named)
-                .is_none_or(|known| it.at.log_position > known)
+            let mut known = [newest, named].into_iter().flatten();
+            known.all(|known| it.at.log_position > known)
         });
         self.has_put_off_snapshot = offer.is_some() && self.live.is_none() && !may_begin_anew;
         match offer {
@@ -549,7 +548,11 @@ impl Backup {
             base: last.base,
         });
         // A snapshot is listed only after its term.
-        let listed = (log.snapshot().map(|it| it.log_position)).max(last_term.map(|it| it.base));
+        let positions = [
+            log.snapshot().map(|it| it.log_position),
+            last_term.map(|it| it.base),
+        ];
+        let listed = positions.into_iter().flatten().max();
         let copied = self
             .copied
             .as_ref()

@@ -133,7 +133,7 @@ impl Seam {
         });
         self.step = Step::LastEvent(term);
         let from = local.listed_position.max(self.own.start_position);
-        let is_listed = term.is_some() && term <= local.last_term.map(|it| it.term);
+        let is_listed = (term.zip(local.last_term)).is_some_and(|(term, last)| term <= last.term);
         match polled {
             Err(failure) => Verdict::Unreadable(failure.to_string()),
             Ok(work) if !self.reader.has_reached(limit) => Verdict::Pending(work),

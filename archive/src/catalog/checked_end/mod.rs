@@ -119,7 +119,8 @@ impl Findings<'_> {
         // A recorder creates the next segment file before the full one counts as synced, and a
         // checksum file only after its segment has data.
         let reached = (synced > start).then(|| recording.segment_base(synced));
-        let last = reached.max(self.names.last_with_sums(id));
+        let with_sums = self.names.last_with_sums(id);
+        let last = [reached, with_sums].into_iter().flatten().max();
         let length = u64::from(recording.geometry.segment_length().unsigned_abs());
         Ok(decide(&SummedFacts {
             state,

@@ -26,13 +26,19 @@ impl Holder {
     /// ids, so a later process has a higher one, unless they are secret. Then the last to resume wins, which is
     /// safe because a process that resumes has sent nothing yet.
     fn check_owner(&self, bind: &Bind) -> Result<(), BindCode> {
-        let is_secret = bind.owner.is_some_and(|id| id >= FIRST_SECRET_ID);
-        if is_secret && self.owner.is_some() {
-            let may_hold = bind.resumes || bind.owner == self.owner;
+        let Some(holder) = self.owner else {
+            return Ok(());
+        };
+        // A process without a window cannot take a caller from one that has a window.
+        let Some(sender) = bind.owner else {
+            return Err(BindCode::Superseded);
+        };
+        if sender >= FIRST_SECRET_ID {
+            let may_hold = bind.resumes || sender == holder;
             may_hold.then_some(()).ok_or(BindCode::Superseded)
-        } else if bind.owner < self.owner {
+        } else if sender < holder {
             Err(BindCode::Superseded)
-        } else if self.owner.is_some() && bind.owner > self.owner && !bind.resumes {
+        } else if sender > holder && !bind.resumes {
             // The process has resumed the caller in a part of the log that is lost.
             Err(BindCode::Expired)
         } else {

@@ -211,7 +211,7 @@ fn on_leader_commit(
         return state;
     }
     following.heard_ns = now;
-    following.leader_commit = following.leader_commit.max(Some(commit));
+    following.leader_commit = Some(following.leader_commit.map_or(commit, |it| it.max(commit)));
     turn.common.notified = turn.common.notified.max(commit);
     if let State::FollowerLogReplication(copy) = &mut state {
         copy.deadline_ns = now + extension_ns;

@@ -70,7 +70,9 @@ impl Common {
         check(after.promise >= before.promise, "P: the promise fell");
         check(
             after.candidate_term >= before.candidate_term
-                && after.proposed_term >= before.proposed_term,
+                && before
+                    .proposed_term
+                    .is_none_or(|old| after.proposed_term.is_some_and(|new| new >= old)),
             "P: the candidate term fell",
         );
         check(

@@ -97,7 +97,8 @@ fn may_join(following: &Following, turn: &StepContext<'_>) -> bool {
 
 fn to_log(mut following: Following, turn: &mut StepContext<'_>) -> State {
     if turn.common.is_standby() {
-        following.join = following.join.max(Some(turn.common.notified));
+        let notified = turn.common.notified;
+        following.join = Some(following.join.map_or(notified, |it| it.max(notified)));
     }
     if following.join.is_none() {
         let state = FollowerLogInit {

@@ -370,7 +370,8 @@ fn done(state: State, turn: &mut StepContext<'_>, ticket: Ticket, outcome: Outco
     turn.common.writes.retain(|&write| write != ticket);
     match outcome {
         Outcome::Proposed(proposed) => {
-            turn.common.proposed = turn.common.proposed.max(Some(proposed))
+            let highest = turn.common.proposed.map_or(proposed, |it| it.max(proposed));
+            turn.common.proposed = Some(highest);
         }
         Outcome::Written(entry) => turn.common.entry_on_disk = Some(entry),
         Outcome::TermHistoryWritten(written) => _ = turn.common.term_history.complete(written),

@@ -361,7 +361,12 @@ impl Membership {
     fn inform_election(&mut self, view: &View, repeats_wiped: bool) {
         // A process with a newer roster may be the member that this roster does not know yet.
         let stamp = self.stored.roster().map(|it| it.stamp);
-        let is_wiped = |it: &&Seeker| self.leader.is_none() && it.sender.stamp <= stamp;
+        let has_newer_roster = |it: &Seeker| {
+            it.sender
+                .stamp
+                .is_some_and(|theirs| stamp.is_none_or(|own| theirs > own))
+        };
+        let is_wiped = |it: &&Seeker| self.leader.is_none() && !has_newer_roster(it);
         let mut wiped: Vec<_> = self.arrivals().filter(is_wiped).map(|it| it.id).collect();
         wiped.sort_unstable();
         if repeats_wiped || wiped != self.wiped {
@@ -414,7 +419,8 @@ impl Membership {
             return self.take_hint(roster, is_settled, now_ns);
         }
         if is_settled && roster.entry(own.id).is_none() {
-            self.removed_by = self.removed_by.max(Some(roster.stamp));
+            let stamp = roster.stamp;
+            self.removed_by = Some(self.removed_by.map_or(stamp, |it| it.max(stamp)));
         }
         let newest = self.offered.as_ref().or_else(|| self.stored.roster());
         if newest.is_none_or(|newest| newest.stamp < roster.stamp) {

@@ -215,7 +215,7 @@ impl Feeds {
                 false => Some(0),
             };
             kept += usize::from(worked.is_some());
-            if is_short && worked > Some(0) {
+            if is_short && worked.is_some_and(|it| it > 0) {
                 round.on_short_chunk(kept);
             }
             work += worked.unwrap_or(1);

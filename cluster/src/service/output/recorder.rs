@@ -166,7 +166,7 @@ impl Recorder {
         state: &mut ServiceState,
         now: Now,
     ) -> Result<usize, Failure> {
-        if self.paused_until_ns > Some(now.mono_ns) {
+        if self.paused_until_ns.is_some_and(|it| now.mono_ns < it) {
             return Ok(0);
         }
         let mut parts = state.publishing();

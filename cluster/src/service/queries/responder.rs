@@ -341,7 +341,8 @@ impl<'a> Sink<'a> {
         if session.has_egress() {
             session.outlet.close();
             let egress = session.egress(id, aeron, |error| faults.push(error)).ok()?;
-            return (egress.available_window() > Some(0)).then_some(Self::Egress(egress));
+            let has_room = egress.available_window().is_some_and(|bytes| bytes > 0);
+            return has_room.then_some(Self::Egress(egress));
         }
         let channel = (session.ipc_channel.as_deref()).unwrap_or(&session.response_channel);
         let polled = session
@@ -351,7 +352,8 @@ impl<'a> Sink<'a> {
             faults.push(ContainerError::Response { id, source });
             None
         })?;
-        (outlet.available_window() > Some(0)).then_some(Self::Outlet(outlet))
+        let has_room = outlet.available_window().is_some_and(|bytes| bytes > 0);
+        has_room.then_some(Self::Outlet(outlet))
     }
 
     /// Returns the longest message that fits into one frame, and the longest of all.

@@ -147,7 +147,10 @@ impl Session {
                 };
                 if !publication.is_connected() {
                     return Err(Refused::NotConnected);
-                } else if publication.available_window() <= Some(0) {
+                } else if publication
+                    .available_window()
+                    .is_none_or(|bytes| bytes <= 0)
+                {
                     break;
                 }
                 let offered = offer(publication, &parts, stamp);

@@ -189,7 +189,9 @@ impl Session {
     #[inline]
     pub(super) fn position_with_room(&self) -> Option<i64> {
         match &self.egress {
-            Egress::Open(it) if !self.has_queue() && it.available_window() > Some(0) => {
+            Egress::Open(it)
+                if !self.has_queue() && it.available_window().is_some_and(|bytes| bytes > 0) =>
+            {
                 it.position()
             }
             _ => None,

@@ -123,7 +123,7 @@ impl ServiceState {
         }
         let now_ns = peers.now().mono_ns;
         self.rejections.count = self.rejections.count.wrapping_add(1);
-        if Some(now_ns) >= self.rejections.logs_from_ns {
+        if self.rejections.logs_from_ns.is_none_or(|it| now_ns >= it) {
             self.rejections.logs_from_ns = Some(now_ns.saturating_add(RECORD_INTERVAL_NS));
             let (position, reason) = (self.standing.log_position, reason.escape_debug());
             match sender {

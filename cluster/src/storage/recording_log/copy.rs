@@ -231,7 +231,9 @@ fn is_damaged(file: &[u8], copy: &[u8]) -> bool {
         // A copy of another length is stale, so the malformed file is refused.
         return file.len() == copy.len();
     };
-    let has_grown = now.last().map(|it| it.at) > before.last().map(|it| it.at);
+    let has_grown = now
+        .last()
+        .is_some_and(|new| before.last().is_none_or(|old| new.at > old.at));
     let mut removals = before.iter().map(|it| {
         let fields = &copy[it.at..it.at + layout::TYPE_AT];
         (it.at, [fields, &layout::REMOVED.to_le_bytes()].concat())
