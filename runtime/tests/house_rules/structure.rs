@@ -52,35 +52,49 @@ fn elements(list: &str) -> Vec<&str> {
 
 /// A function in a source text.
 struct Function<'a> {
-    /// Its line, up to its name.
-    head: &'a str,
+    /// The text before its `fn`.
+    before: &'a str,
+    name: &'a str,
     /// The pattern and the type of each parameter.
     parameters: Vec<(&'a str, &'a str)>,
     /// The text from its parameters to the end of the top-level item.
     body: &'a str,
 }
 
-/// Returns the functions of a file, without those of its unit tests.
+impl Function<'_> {
+    /// Returns its line, up to its `fn`.
+    fn head(&self) -> &str {
+        self.before.rsplit('\n').next().unwrap()
+    }
+}
+
+/// Returns the functions of a source text.
 fn functions(text: &str) -> Vec<Function<'_>> {
-    let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
     let found = text.match_indices("fn ").filter_map(|(at, _)| {
-        let head = &text[text[..at].rfind('\n').map_or(0, |it| it + 1)..at];
-        let rest = text[at..].split_once('(')?.1;
+        let signature = &text[at + "fn ".len()..];
+        // The bounds of type parameters may contain parentheses too.
+        let (mut depth, mut previous) = (0, ' ');
+        let (name, rest) = signature.split_once(|c| {
+            let is_arrow = std::mem::replace(&mut previous, c) == '-';
+            depth += i32::from(c == '<') - i32::from(c == '>' && !is_arrow);
+            c == '(' && depth == 0
+        })?;
         let mut depth = 1;
         let end = rest.find(|c| {
             depth += i32::from(c == '(') - i32::from(c == ')');
             depth == 0
         })?;
         let parameters = elements(&rest[..end]).into_iter();
-        (!head.contains("//")).then(|| Function {
-            head,
+        Some(Function {
+            before: &text[..at],
+            name,
             parameters: parameters
                 .map(|it| it.split_once(": ").unwrap_or((it, "")))
                 .collect(),
             body: rest[end..].split("\n}\n").next().unwrap(),
         })
     });
-    found.collect()
+    found.filter(|it| !it.head().contains("//")).collect()
 }
 
 /// Returns the type `T` if `function` is a method in all but name: a free function whose first
@@ -95,7 +109,7 @@ fn disguised_receiver<'a>(function: &Function<'a>) -> Option<&'a str> {
     let uses_field = (code.split(&format!("{name}.")).skip(1))
         .any(|rest| !rest.trim_start_matches(is_name).starts_with('('));
     let type_name = type_name.split('<').next();
-    type_name.filter(|_| uses_field && !function.head.starts_with(' '))
+    type_name.filter(|_| uses_field && !function.head().starts_with(' '))
 }
 
 /// The driver conductor's `Context` is what a duty cycle lends to every component, as `Cycle` is.
@@ -119,7 +133,8 @@ fn spread_types(texts: &[(String, String)]) -> Vec<String> {
     let blocks = lines().filter_map(|(file, line)| Some((file, implemented_type(line)?)));
     let product = texts.iter().filter(|(file, _)| !is_test_code(file));
     let disguised = product.flat_map(|(file, text)| {
-        let all = functions(text).into_iter();
+        let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let all = functions(product).into_iter();
         all.filter_map(|it| Some((&**file, disguised_receiver(&it)?)))
     });
     for (file, name) in blocks.chain(disguised.filter(|it| declarations.contains_key(it.1))) {
@@ -186,37 +201,53 @@ fn is_test_code(file: &str) -> bool {
     file.contains("tests") || file.starts_with("cluster/sim/") || TEST_FOLDERS.iter().any(is_in)
 }
 
-/// Clippy's limit, which counts a tuple as one.
-const PARAMETERS_MAX: usize = 6;
-
-/// Returns the number of private functions with too many parameters, if a tuple counts as its
-/// elements.
-fn crowded_functions(text: &str) -> usize {
-    let width = |(_, type_name): &(&str, &str)| {
-        let tuple = type_name
-            .strip_prefix('(')
-            .and_then(|it| it.strip_suffix(')'));
-        tuple.map_or(1, |list| elements(list).len())
-    };
-    let private = functions(text)
-        .into_iter()
-        .filter(|it| !it.head.contains("pub "));
-    private
-        .filter(|it| it.parameters.iter().map(width).sum::<usize>() > PARAMETERS_MAX)
-        .count()
+/// Returns whether the innermost block around the end of `before` implements a trait.
+fn is_in_trait_implementation(before: &str) -> bool {
+    let indentation = |line: &str| line.len() - line.trim_start().len();
+    let mut lines = before.rsplit('\n');
+    let own = indentation(lines.next().unwrap());
+    let outer = lines.filter(|it| !it.is_empty() && indentation(it) < own);
+    let mut outer = outer.map(str::trim_start);
+    let opening = outer.find(|it| !["{", "where"].contains(it));
+    opening.is_some_and(|it| {
+        it.trim_start_matches("unsafe ").starts_with("impl") && it.contains(" for ")
+    })
 }
 
+/// Returns the names of the functions that take a tuple, unless a trait dictates their signature.
+fn functions_with_tuples(text: &str) -> Vec<&str> {
+    let is_tuple = |(_, type_name): &(&str, &str)| type_name.starts_with('(') && *type_name != "()";
+    let all = functions(text).into_iter();
+    all.filter(|it| it.parameters.iter().any(is_tuple) && !is_in_trait_implementation(it.before))
+        .map(|it| it.name)
+        .collect()
+}
+
+/// Clippy's limit on the number of parameters counts a tuple as one.
 #[test]
-fn tuples_hide_no_parameters() {
-    let text =
-        |last| format!("fn f(&self, (a, b): (u8, Map<u8, u8>), c: (u8, u8), d: {last}) {{}}");
-    assert_eq!(crowded_functions(&text("impl Fn(u8, u8) -> u8")), 0);
-    assert_eq!(crowded_functions(&text("(u8, u8)")), 1);
-    let mut all: Vec<_> = CRATES.into_iter().flat_map(sources).collect();
-    all.retain(|(file, text)| {
-        file.contains("/src/") && !is_test_code(file) && crowded_functions(text) > 0
-    });
-    assert_eq!(all.iter().map(|it| &it.0).collect::<Vec<_>>(), [""; 0]);
+fn no_function_takes_a_tuple() {
+    let count = |text: &str| functions_with_tuples(&text.replace("FN", "fn")).len();
+    assert_eq!(count("pub FN f(&self, (a, b): (u8, Map<u8, u8>)) {}"), 1);
+    assert_eq!(count("FN f<F: Fn(u8) -> u8>(f: F, a: (u8, u8)) {}"), 1);
+    assert_eq!(count("FN f(a: &[(u8, u8)], b: impl Fn(u8, u8)) {}"), 0);
+    assert_eq!(count("#[cfg(test)]\nmod tests {\n  FN f(a: (A, B)) {}"), 1);
+    assert_eq!(count("impl A {\n  FN f(a: (A, B)) {}"), 1);
+    assert_eq!(count("trait T {\n  FN f(a: (A, B));"), 1);
+    assert_eq!(count("impl T for A {\n  FN f(a: (A, B)) {}"), 0);
+    assert_eq!(count("impl T for A {}\nFN f(a: (A, B)) {}"), 1);
+    let others = [
+        "cluster/taranis",
+        "cluster/taranis/derive",
+        "cluster/taranis/fuzz",
+        "transport/fuzz",
+        "bench/c-driver",
+    ];
+    let mut found = Vec::new();
+    for (file, text) in CRATES.into_iter().chain(others).flat_map(sources) {
+        let names = functions_with_tuples(&text).into_iter();
+        found.extend(names.map(|name| format!("{name} in {file}")));
+    }
+    assert_eq!(found, [""; 0]);
 }
 
 /// The folders of `cluster/src`. Each may use only those before it.
