@@ -113,8 +113,13 @@ impl Backup {
     pub(super) fn new(starting: Starting, connected: Connected, cycle: &mut Cycle<'_>) -> Self {
         let (counters, answers, archive, response_channel) = connected;
         let (contexts, stored) = (starting.contexts, starting.stored);
-        let members = (contexts.backup.endpoints(), starting.known);
-        let mut sources = Sources::new(answers, response_channel, members, cycle.rng);
+        let mut sources = Sources::new(
+            answers,
+            response_channel,
+            contexts.backup.endpoints(),
+            starting.known,
+            cycle.rng,
+        );
         sources.seeks_seed = stored.log().snapshot().is_none() && !contexts.begins_at_snapshot();
         let longest_ns = contexts.backup.cool_down_interval.0;
         Self {
@@ -300,9 +305,9 @@ impl Backup {
                 Some(answer) => {
                     let endpoint = self.sources.endpoint();
                     self.watch.on_report(answer.report, now_ns);
-                    let response = read(answer.info, answer.committed)
+                    let (source, offer) = read(answer.info, answer.committed)
                         .map_err(|why| BackupError::Answer { endpoint, why })?;
-                    self.choose(response, cycle)?
+                    self.choose(source, offer, cycle)?
                 }
                 None => Step::Query,
             },
@@ -423,7 +428,8 @@ impl Backup {
     /// Chooses the next step from a member's backup response.
     fn choose(
         &mut self,
-        (source, offer): (Source, Option<Offer>),
+        source: Source,
+        offer: Option<Offer>,
         cycle: &mut Cycle<'_>,
     ) -> Result<Step, BackupError> {
         let wanted = self.contexts.backup.source_type;
@@ -463,9 +469,8 @@ impl Backup {
         let newest = self.copied.as_ref().map(|copied| copied.at.log_position);
         let named = self.stored.log().snapshot().map(|it| it.log_position);
         let offer = offer.filter(|it| {
-            newest
-                .max(named)
-                .is_none_or(|known| it.at.log_position > known)
+            let mut known = [newest, named].into_iter().flatten();
+            known.all(|known| it.at.log_position > known)
         });
         self.has_put_off_snapshot = offer.is_some() && self.live.is_none() && !may_begin_anew;
         match offer {
@@ -543,7 +548,11 @@ impl Backup {
             base: last.base,
         });
         // A snapshot is listed only after its term.
-        let listed = (log.snapshot().map(|it| it.log_position)).max(last_term.map(|it| it.base));
+        let positions = [
+            log.snapshot().map(|it| it.log_position),
+            last_term.map(|it| it.base),
+        ];
+        let listed = positions.into_iter().flatten().max();
         let copied = self
             .copied
             .as_ref()

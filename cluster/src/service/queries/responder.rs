@@ -341,16 +341,19 @@ impl<'a> Sink<'a> {
         if session.has_egress() {
             session.outlet.close();
             let egress = session.egress(id, aeron, |error| faults.push(error)).ok()?;
-            return (egress.available_window() > Some(0)).then_some(Self::Egress(egress));
+            let has_room = egress.available_window().is_some_and(|bytes| bytes > 0);
+            return has_room.then_some(Self::Egress(egress));
         }
         let channel = (session.ipc_channel.as_deref()).unwrap_or(&session.response_channel);
-        let response = (channel, session.response_stream_id);
-        let polled = session.outlet.poll(aeron, response, now_ns);
+        let polled = session
+            .outlet
+            .poll(aeron, channel, session.response_stream_id, now_ns);
         let outlet = polled.unwrap_or_else(|source| {
             faults.push(ContainerError::Response { id, source });
             None
         })?;
-        (outlet.available_window() > Some(0)).then_some(Self::Outlet(outlet))
+        let has_room = outlet.available_window().is_some_and(|bytes| bytes > 0);
+        has_room.then_some(Self::Outlet(outlet))
     }
 
     /// Returns the longest message that fits into one frame, and the longest of all.
