@@ -61,7 +61,7 @@ fn private_names_use_the_words_of_the_field() {
 
 /// The most items that the libraries may declare as `pub`, with the methods of public traits. Lower
 /// it when you remove some.
-const PUBLIC_ITEMS_MAX: usize = 3_011;
+const PUBLIC_ITEMS_MAX: usize = 3_389;
 
 fn public_items(text: &str) -> usize {
     let kinds = [

@@ -250,6 +250,18 @@ impl NodeSettings {
         Err(NodeError::Settings(placed.collect()))
     }
 
+    /// Lends the sections that have no public field to the simulator.
+    #[cfg(feature = "cli")]
+    pub(super) const fn private_sections(&mut self) -> super::simulated::internals::Sections<'_> {
+        super::simulated::internals::Sections {
+            admin: &mut self.admin,
+            membership: &mut self.membership,
+            encryption: &mut self.encryption,
+            integrity: &mut self.integrity,
+            output: &mut self.output,
+        }
+    }
+
     /// Describes each kind of checksum that is off although the archive's guarantees depend on it.
     fn missing_checksums(&self, purpose: ProcessRole) -> impl Iterator<Item = String> {
         let level = self.archive.storage.file_sync_level;

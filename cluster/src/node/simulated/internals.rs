@@ -37,13 +37,7 @@ pub struct Sections<'a> {
 
 /// Returns the private sections of `settings`.
 pub const fn sections(settings: &mut NodeSettings) -> Sections<'_> {
-    Sections {
-        admin: &mut settings.admin,
-        membership: &mut settings.membership,
-        encryption: &mut settings.encryption,
-        integrity: &mut settings.integrity,
-        output: &mut settings.output,
-    }
+    settings.private_sections()
 }
 
 /// Applies `text` as if it were the settings file at `path`, and returns its faults.
