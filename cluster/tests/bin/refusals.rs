@@ -28,7 +28,7 @@ fn a_bad_flag_is_named() {
     refused(&["driver", "--what"], "\ntry: taranis driver --help\n");
     refused(
         &[],
-        "[subcommands: archive, auction, backlog, backup, cluster, completions, consume, debug-bundle, demo, dev, doctor, driver, errors, health, keys, log, loss, man, node, pub, request, sim, stat, streams, sub, top, help]",
+        "[subcommands: archive, auction, backlog, backup, cluster, completions, consume, debug-bundle, demo, dev, doctor, driver, errors, health, keys, log, loss, man, node, pub, request, stat, streams, sub, top, help]",
     );
 }
 

@@ -93,10 +93,9 @@ fn an_encrypted_cluster_with_a_roster_starts_and_serves_as_printed() {
     let none = shm.join("none");
     let printed = pasted(&within(&format!("{init} --port {}", port_block(0))), &none);
     let lines: Vec<_> = printed.lines().filter(|it| it.starts_with("  ")).collect();
-    let [found, nodes @ .., request] = &lines[..] else {
+    let [nodes @ .., request] = &lines[..] else {
         panic!("{printed}");
     };
-    pasted(&within(found), &none);
     let start = |(id, line): (usize, &&str)| {
         let line = within(&format!(
             "export AERON_IPC_TERM_BUFFER_LENGTH=1m; exec {line}"
