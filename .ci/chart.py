@@ -163,7 +163,9 @@ def upgrade_released_production(release: str) -> None:
     is_refused(release, "--reuse-values --set env.TARANIS_ENCRYPTION=off", "requires encryption")
     before = variables(release)
     run(f"helm upgrade {release} {CHART} --reuse-values")
-    expect(variables(release) == before, "its settings stay")
+    # These take the place of the released binary's default service, and of the init container that founded the cluster.
+    added = {"TARANIS_CLUSTER_SERVICE": "auction", "TARANIS_MEMBERSHIP_FOUNDER": "0"}
+    expect(variables(release) == before | added, "its settings stay")
     print(f"{release}: the released chart for production is upgraded in one step.")
 
 
