@@ -454,14 +454,8 @@ mod tests {
 
     use super::*;
 
-    #[derive(Parser)]
-    struct Command {
-        #[command(flatten)]
-        sim: Sim,
-    }
-
     fn sim(arguments: &str) -> Sim {
-        Command::parse_from(arguments.split(' ')).sim
+        Sim::parse_from(arguments.split(' '))
     }
 
     /// Returns the plans that the command runs for the seeds 3 to 9, if each fails.
@@ -480,7 +474,12 @@ mod tests {
 
     #[test]
     fn a_bad_seed_does_not_keep_the_others_from_running() {
-        for command in ["sim --seeds 3..9", "sim --seeds 3..9 --jobs 3"].map(sim) {
+        for command in [
+            "taranis-sim --seeds 3..9",
+            "taranis-sim --seeds 3..9 --jobs 3",
+        ]
+        .map(sim)
+        {
             let plans = failing_plans(&command);
             assert_eq!(plans.len(), 7);
             assert!((3..=9).all(|seed| plans.contains(&command.draw(seed))));
@@ -501,15 +500,15 @@ mod tests {
 
     #[test]
     fn no_seed_begins_after_the_time_limit() {
-        let command = sim("sim --seeds 3..9 --jobs 2 --time-limit 0s");
+        let command = sim("taranis-sim --seeds 3..9 --jobs 2 --time-limit 0s");
         assert_eq!(failing_plans(&command), [command.draw(3)]);
     }
 
     #[test]
     fn the_command_to_repeat_a_seed_draws_the_same_plan() {
         let flags = " --bids 70 --members 1 --flip 5 --plant leaky-cuts";
-        for many in [flags, ""].map(|flags| sim(&format!("sim --seeds 1..9{flags}"))) {
-            let again = sim(&many.again(7));
+        for many in [flags, ""].map(|flags| sim(&format!("taranis-sim --seeds 1..9{flags}"))) {
+            let again = sim(&format!("taranis-sim {}", many.again(7)));
             assert!(!again.has_many_runs() && !again.quiet);
             assert_eq!(again.single_plan().unwrap(), many.draw(7));
         }
