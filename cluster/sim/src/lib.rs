@@ -49,3 +49,9 @@ pub use command::run_command;
 pub use error::SimError;
 pub use scenario::Outcome;
 pub use workloads::timer_workload::{TimerWorkload, TimerWorkloadCounters, TimerWorkloadState};
+
+/// Some scenes count their allocations.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: taranis_runtime::testing::CountingAllocator =
+    taranis_runtime::testing::CountingAllocator;
