@@ -16,7 +16,7 @@ pub(crate) const MTU: i64 = 1_184;
 pub(crate) const MESSAGE_MAX: usize = 128 << 10;
 /// What is added to a service's id in a `Query`, in order to ask for its output.
 pub(crate) const SERVICE_ID_OFFSET: i32 = 1_000;
-/// The type ids of a container's counters for its [`Gap`].
+/// The type id of a container's counter for the output that its member lacks, in bytes.
 pub const MISSING_BYTES: i32 = 2_170;
 /// The type id of the counter for those missing bytes that the member still expects.
 pub const AWAITED_BYTES: i32 = 2_171;

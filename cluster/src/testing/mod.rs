@@ -63,7 +63,6 @@ mod upgrades;
 
 pub use clients::TestClient;
 pub use cluster::TestCluster;
-#[cfg(feature = "cli")]
 pub use failure::text_of_panic;
 pub use failure::{Failure, FailureKind};
 pub use service_test::ServiceTest;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// The member for which a snapshot is taken. The channel of each of its recordings has this value's
-/// `Display` text in the parameter [`Owner::PARAMETER`], which Aeron's archive stores and otherwise
+/// `Display` text in the parameter `Owner::PARAMETER`, which Aeron's archive stores and otherwise
 /// ignores. A Taranis archive knows the parameter and the form of the text, and also stores the text's
 /// hash (07 §9.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

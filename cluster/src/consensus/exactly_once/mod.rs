@@ -16,7 +16,7 @@
 //! | `caller` | [`Caller`], the client's side | `client/session/numbering.rs` |
 //! | `table` | [`Table`], the counts | `module/sessions/callers` |
 //! | `kept` | [`KeptAnswers`], the latest answers of a service | `service/repeats.rs` |
-//! | `outcomes` | [`KeptOutcomes`], what a client with a window has yet to receive | `service/repeats.rs` |
+//! | `outcomes` | `KeptOutcomes`, what a client with a window has yet to receive | `service/repeats.rs` |
 //!
 //! The model test in `taranis-sim` drives `caller`, `table` and `kept` through random faults.
 

@@ -36,9 +36,9 @@ pub enum Action {
     Store(Stored),
     /// Pass this to the election.
     Input(RosterInput),
-    /// Update the streams, because [`Membership::contacts`] have changed.
+    /// Update the streams, because `Membership::contacts` have changed.
     Connect,
-    /// Update the destinations of the log, because [`Membership::receives_log`] has changed.
+    /// Update the destinations of the log, because `Membership::receives_log` has changed.
     UpdateLogDestinations,
     /// Introduce this node to another.
     SendHello {

@@ -56,7 +56,7 @@ pub(crate) const COMPARED_POSITION: i32 = 2_122;
 /// The type id of the counter of committed bytes that the services have yet to apply. It is 0 once they have
 /// caught up, and [`LOADING`](super::phase::LOADING) while they load a snapshot. Aeron has no such counter.
 pub(crate) const SERVICE_LAG: i32 = 2_124;
-/// The type id of the counter with the [`Obstacle`] to the last refused transfer, or 0. Aeron has no such counter.
+/// The type id of the counter with the `Obstacle` to the last refused transfer, or 0. Aeron has no such counter.
 pub const TRANSFER_OBSTACLE: i32 = 2_125;
 
 /// The module's counters, in the order of [`LABELS`].

@@ -93,7 +93,7 @@ pub enum Cause {
     ClockBehind = 43,
     /// The member's id.
     DuplicateMember = 60,
-    /// The awaited members that do not vote, as [`id_set`] returns them.
+    /// The awaited members that do not vote, as `id_set` returns them.
     VotersAwaited = 61,
     /// The member's id.
     VoterMissing = 62,

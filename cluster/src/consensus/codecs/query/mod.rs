@@ -3,7 +3,7 @@
 //!
 //! One message carries a batch with consecutive ids. Its variable part is a sequence of entries,
 //! each a 32-bit length followed by that many bytes. A query's entry holds the query. An answer's
-//! entry holds an [`AnswerCode`] in one byte, and then the answer or the reason for the failure.
+//! entry holds an `AnswerCode` in one byte, and then the answer or the reason for the failure.
 
 pub mod read_index;
 
