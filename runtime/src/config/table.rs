@@ -19,6 +19,7 @@ pub struct Row {
 }
 
 /// A struct of settings that can be read and written by key.
+#[doc(hidden)]
 pub trait Settings {
     /// Returns the descriptions of all settings, in the order of the reference page.
     fn rows() -> &'static [Row]
@@ -41,6 +42,7 @@ pub trait Settings {
 }
 
 /// A type that a setting can have.
+#[doc(hidden)]
 pub trait Setting: Sized {
     /// Parses a value, or returns `None` if the text is invalid.
     fn parse(text: &str) -> Option<Self>;

@@ -7,6 +7,7 @@ use super::{Malformed, Reader, TooSmall, Writer};
 ///
 /// An integer decodes every value as it is, including the SBE null value. The schema gives null a
 /// meaning with `since … or …` or `Option`. A `bool` or enum outside an `Option` rejects null.
+#[doc(hidden)]
 pub trait Field: Copy {
     /// Length in bytes.
     const LENGTH: usize;
@@ -25,6 +26,7 @@ pub trait Field: Copy {
 }
 
 /// A field type that has an SBE null value, so that it may be an `Option`.
+#[doc(hidden)]
 pub trait Nullable: Field {
     /// Writes the SBE null value.
     fn write_null(block: &mut Writer<'_>) -> Result<(), TooSmall>;

@@ -94,6 +94,7 @@ pub struct Acting {
 
 /// An encodable block of fixed-length fields followed by variable-length parts: a message body or a
 /// group entry.
+#[doc(hidden)]
 pub trait Encode {
     /// Length in bytes of the block that is written.
     const BLOCK_LENGTH: u16;
@@ -114,6 +115,7 @@ pub trait Encode {
 }
 
 /// The decoding counterpart of [`Encode`]. Strings, bytes and groups borrow from the input.
+#[doc(hidden)]
 pub trait Decode<'a>: Sized {
     /// Reads the body, leaving `input` after its last byte.
     fn read_body(acting: Acting, input: &mut Reader<'a>) -> Result<Self, Malformed>;
@@ -144,6 +146,7 @@ pub trait Decode<'a>: Sized {
 }
 
 /// A message of a schema.
+#[doc(hidden)]
 pub trait Message: Encode {
     /// The schema that the message belongs to.
     const SCHEMA: Schema;

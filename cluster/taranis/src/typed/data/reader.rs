@@ -221,6 +221,7 @@ impl<'a> Reader<'a> {
     }
 }
 
+#[doc(hidden)]
 impl<'a> Flavor<'a> for Reader<'a> {
     type Remainder = ();
     type Source = ();
