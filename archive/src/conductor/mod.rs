@@ -16,7 +16,7 @@
 //! `ConductorState`, only dispatches.
 //!
 //! The modules form layers. Each uses only those listed before it, and none uses this file, which
-//! holds the agent. A test in `runtime/tests/house_rules/structure.rs` enforces the order.
+//! holds the agent. A test in `runtime/tests/house_rules/layers.rs` enforces the order.
 //!
 //! | Layer | Modules | Concern |
 //! |---|---|---|
