@@ -30,7 +30,7 @@ const ROSTER: &str = "
 [membership]
 # Once the cluster has changed, cluster.members only needs this node's own entry to be current.
 mode = \"roster\"
-# This member founds the cluster, once all members run on empty directories.
+# The member that founds the cluster, once all members run on empty directories.
 founder = 0
 ";
 /// The settings that `--insecure` adds.
