@@ -10,6 +10,7 @@ use std::{
 };
 
 use serde_json::Value;
+use taranis_cluster::node::{Flag, NodeBuilder, NodeSettings};
 
 use crate::{
     bidder::Bidder,
@@ -226,4 +227,23 @@ fn a_member_does_not_start_without_checksums() {
         &nodes.await_end(0),
         "integrity.checksums=`false` is invalid",
     );
+}
+
+#[test]
+fn an_application_that_skips_the_check_of_its_settings_gets_no_archive_without_checksums() {
+    let nodes = Nodes::configure("damage-unchecked-builder", None, 1, SETTINGS);
+    let files = [nodes.config(0).to_owned()];
+    for (key, value) in [
+        ("integrity.checksums", "false"),
+        ("archive.record_checksum", "none"),
+    ] {
+        let flags = [&format!("{key}={value}"), "archive.file_sync_level=1"];
+        let flags = flags.map(|text| Flag::parse(text).unwrap());
+        let settings = NodeSettings::load(&files, |_| None, &flags).unwrap();
+        let mut builder = NodeBuilder::without_signals();
+        builder.add_driver(&settings).unwrap();
+        let refused = builder.add_archive(&settings).unwrap_err().to_string();
+        has(&refused, &format!("{key}=`{value}` is invalid"));
+        assert!(!nodes.archive_dir(0).join("archive.catalog").exists());
+    }
 }

@@ -159,6 +159,7 @@ pub fn check_machine(
 }
 
 /// Runs the checks of a component that is about to start. It logs what they find, and fails at a refusal.
+/// A simulated node has none, and so can also write the data of earlier releases, which lacks checksums.
 pub(super) fn at_start(
     part: Part,
     settings: &NodeSettings,
@@ -169,6 +170,10 @@ pub(super) fn at_start(
     }
     let (parts, is_local) = ([part], environment.network == Network::Own);
     let subject = Subject::new(settings, &parts, OwnNode::Starting, is_local);
+    settings.require_checksums(match part {
+        Member => ProcessRole::Node,
+        Archive | Backup => subject.role,
+    })?;
     for (name, when, check) in CHECKS {
         if matches!(when, When::Before(parts) if parts.contains(&part)) {
             log(name, check(&subject))?;

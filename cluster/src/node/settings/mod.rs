@@ -193,10 +193,7 @@ impl NodeSettings {
         if purpose != ProcessRole::Driver {
             let storage = self.archive.storage.check().into_iter();
             faults.extend(storage.map(|fault| of("archive", fault)));
-            faults.extend(
-                self.missing_checksums(purpose)
-                    .map(ConfigError::Contradiction),
-            );
+            faults.extend(self.missing_checksums(purpose));
             if self.tuning.mapped_recording == Some(true) {
                 let conflict = self.archive.storage.check_mapped_recording().err();
                 faults.extend(conflict.map(|fault| of("archive", fault)));
@@ -262,8 +259,15 @@ impl NodeSettings {
         }
     }
 
+    /// Refuses to start a component without the checksums that it needs. An application may add one
+    /// without a call of [`Self::check`].
+    pub(super) fn require_checksums(&self, purpose: ProcessRole) -> Result<(), NodeError> {
+        let faults = self.missing_checksums(purpose);
+        NodeError::refuse_any(faults.map(|fault| self.origins.place(&fault)).collect())
+    }
+
     /// Describes each kind of checksum that is off although the archive's guarantees depend on it.
-    fn missing_checksums(&self, purpose: ProcessRole) -> impl Iterator<Item = String> {
+    fn missing_checksums(&self, purpose: ProcessRole) -> impl Iterator<Item = ConfigError> {
         let level = self.archive.storage.file_sync_level;
         let of_frames = (level > 0 && self.archive.storage.record_checksum.is_none()).then(|| {
             format!(
@@ -276,7 +280,8 @@ impl NodeSettings {
              others; expected true"
                 .to_owned()
         });
-        of_frames.into_iter().chain(of_sectors)
+        let missing = of_frames.into_iter().chain(of_sectors);
+        missing.map(ConfigError::Contradiction)
     }
 
     /// Derives unset channels from this member's entry in `cluster.members`: the archive's control
