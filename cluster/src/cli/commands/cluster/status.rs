@@ -79,9 +79,14 @@ impl Status {
         } else {
             status.to_text_within(output_width())
         })?;
-        Ok(ExitCode::from(u8::from(
-            self.mode.wait && !status.is_healthy(),
-        )))
+        if self.mode.wait && !status.is_healthy() {
+            let seconds = self.timeout;
+            CLI.note(&format!(
+                "not all voters are healthy after {seconds} s; --timeout sets a longer wait"
+            ));
+            return Ok(ExitCode::FAILURE);
+        }
+        Ok(ExitCode::SUCCESS)
     }
 
     /// Prints updates until a signal arrives or the reader of the output has gone.
