@@ -3,7 +3,7 @@
 
 use super::codecs::pack::PackHeader;
 use taranis_runtime::sbe;
-use taranis_runtime::sbe::Message as _;
+use taranis_runtime::sbe::{Decode as _, Message as _};
 
 use super::codecs::CLUSTER;
 
@@ -70,6 +70,17 @@ sbe::messages! {
         types_version: u16,
         ;
         bytes: &'a [u8],
+    }
+}
+
+impl TypeConversions {
+    /// Returns the messages of this kind with which `bytes` begin.
+    pub(crate) fn all(mut bytes: &[u8]) -> impl Iterator<Item = Self> {
+        std::iter::from_fn(move || {
+            let message = Self::decode(bytes).ok()?;
+            bytes = bytes.get(message.encoded_len()..).unwrap_or_default();
+            Some(message)
+        })
     }
 }
 

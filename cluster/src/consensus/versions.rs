@@ -34,29 +34,36 @@ sbe::messages! {
     schema CLUSTER;
 
     /// The versions that a service supports. It is the trailer of the ack of a successful start.
-    ServiceVersions = 1063 version 18, block 20 {
+    ServiceVersions<'a> = 1063 version 18, block 20 {
         service_id: i32,
         lowest: u16,
         highest: u16,
         packs: bool = since 17 or false,
         budgets: bool = since 18 or false,
         is_typed: bool = since 18 or false,
+        ;
+        /// The [`TypeConversions`](super::types::TypeConversions) for each version of its types, the newest first.
+        conversions: &'a [u8] = since 18,
     }
 
     /// A leader's request for the versions that a member supports.
-    VersionsQuery = 1064, block 12 {
+    VersionsQuery = 1064 version 18, block 14 {
         correlation_id: i64,
         member_id: i32,
+        /// The version that is to be activated, or 0.
+        version: u16 = since 18 or 0,
     }
 
     /// The answer to a [`VersionsQuery`].
-    VersionsAnswer = 1065 version 18, block 24 {
+    VersionsAnswer = 1065 version 18, block 32 {
         correlation_id: i64,
         member_id: i32,
         lowest: u16,
         highest: u16,
         packs: bool = since 17 or false,
         budgets: bool = since 18 or false,
+        /// A hash of the conversions that the services have for the query's version, or 0 if they have none.
+        conversions: i64 = since 18 or 0,
     }
 }
 

@@ -373,7 +373,8 @@ impl ServiceContainer {
         let Err(broken) = started else {
             let supported = Supported::of(&self.service.versions());
             let is_typed = self.service.types(supported.highest).is_some();
-            running.state.module().declare(supported, is_typed);
+            let conversions = super::typed::conversions_of(&*self.service);
+            (running.state.module()).declare(supported, is_typed, &conversions);
             running.state.ack(self.aeron.client_id());
             return Ok((Stage::Running(Box::new(running)), 1));
         };

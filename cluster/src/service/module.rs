@@ -198,7 +198,7 @@ impl ModuleProxy {
     }
 
     /// Attaches the versions that the service supports to the next ack, which is that of its start.
-    pub(super) fn declare(&mut self, supported: Supported, is_typed: bool) {
+    pub(super) fn declare(&mut self, supported: Supported, is_typed: bool, conversions: &[u8]) {
         let versions = ServiceVersions {
             service_id: self.service_id,
             lowest: supported.lowest,
@@ -206,6 +206,7 @@ impl ModuleProxy {
             packs: supported.packs,
             budgets: supported.budgets,
             is_typed,
+            conversions,
         };
         self.ack_trailer = versions.to_vec();
     }

@@ -82,7 +82,7 @@ sbe::dispatch! {
         ServiceFailure<'a>,
         SnapshotMarker,
         Checkpoint,
-        ServiceVersions,
+        ServiceVersions<'a>,
         OutputSourceQuery,
         OutputEnd,
         TypesPart<'a>,

@@ -1,12 +1,13 @@
 //! What the services report about themselves: their digests, their checkpoints, the ends of their output
 //! streams, and the versions that they support.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::consensus::{
     checkpoint::Checkpoint,
     codecs::digest::ServiceDigest,
-    output::OutputEnd,
+    output::{OutputEnd, mix},
+    types::TypeConversions,
     versions::{ServiceVersions, Supported},
 };
 
@@ -21,6 +22,8 @@ pub(crate) struct ServiceReports {
     /// By service id. It is `None` for a container of Aeron.
     versions: Vec<Option<Supported>>,
     has_typed_service: bool,
+    /// By service id. Those of the newest types come first.
+    conversions: BTreeMap<i32, Vec<TypeConversions>>,
     /// By service id.
     output_ends: Vec<Option<OutputEnd>>,
 }
@@ -32,6 +35,7 @@ impl ServiceReports {
             checkpoints: VecDeque::new(),
             versions: vec![None; service_count],
             has_typed_service: false,
+            conversions: BTreeMap::new(),
             output_ends: vec![None; service_count],
         }
     }
@@ -52,7 +56,7 @@ impl ServiceReports {
         }
     }
 
-    pub(super) fn on_versions(&mut self, versions: ServiceVersions) {
+    pub(super) fn on_versions(&mut self, versions: ServiceVersions<'_>) {
         let ServiceVersions {
             lowest,
             highest,
@@ -70,6 +74,8 @@ impl ServiceReports {
                 packs,
                 budgets,
             });
+            let conversions = TypeConversions::all(versions.conversions).collect();
+            self.conversions.insert(versions.service_id, conversions);
         }
     }
 
@@ -108,6 +114,19 @@ impl ServiceReports {
     pub(crate) fn checkpointing(&self) -> impl Iterator<Item = i32> {
         let services = (0..).zip(&self.versions);
         services.filter_map(|(id, versions)| versions.map(|_| id))
+    }
+
+    /// Returns a hash of the conversions that the services have for `version`, or 0 if they have none.
+    pub(crate) fn conversions(&self, version: u16) -> i64 {
+        let of_services = self.conversions.iter().filter_map(|(id, all)| {
+            let it = all.iter().find(|it| it.types_version <= version)?;
+            let oldest = [it.requests, it.queries, it.events];
+            (oldest != [0; 3]).then(|| {
+                let begun = mix(1, id.cast_unsigned().into());
+                oldest.into_iter().map(u64::from).fold(begun, mix)
+            })
+        });
+        of_services.fold(0, u64::wrapping_add).cast_signed()
     }
 
     /// Returns the versions that all services of this member support.

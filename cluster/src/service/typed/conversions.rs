@@ -1,6 +1,6 @@
 //! The earlier clients whose messages a typed service converts (09 §19.4 Y 16).
 
-use taranis_runtime::sbe::{Decode as _, Message as _};
+use taranis_runtime::sbe::Message as _;
 
 use super::{Exchange, types_of};
 use crate::{consensus::types::TypeConversions, service::ClusteredService};
@@ -35,6 +35,13 @@ impl Conversions {
     }
 }
 
+/// Returns the encoded conversions of a build, for all versions of its types.
+pub(in crate::service) fn conversions_of(service: &dyn ClusteredService) -> Vec<u8> {
+    let (all, mut bytes) = (RecordedConversions::default(), Vec::new());
+    all.announcing(service, 0).encode(&mut bytes);
+    bytes
+}
+
 /// The conversions in a record of types.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RecordedConversions {
@@ -52,7 +59,8 @@ impl RecordedConversions {
                 .types_version()
                 .checked_sub(1)
                 .filter(|it| *it > version)?;
-            types_of(service, before)
+            // A build without earlier versions has the same types for all.
+            types_of(service, before).filter(|it| it.types_version() <= before)
         });
         let mut announced = Vec::from_iter(all.map(|it| (it.types_version(), it.conversions())));
         while announced
@@ -71,15 +79,14 @@ impl RecordedConversions {
         self.in_force = announced.map(|it| it.1).unwrap_or_default();
     }
 
-    pub(super) fn decode(mut bytes: &[u8]) -> Self {
+    pub(super) fn decode(bytes: &[u8]) -> Self {
         let mut all = Self::default();
-        while let Ok(it) = TypeConversions::decode(bytes) {
+        for it in TypeConversions::all(bytes) {
             let conversions = Conversions([it.requests, it.queries, it.events]);
             match it.types_version {
                 0 => all.in_force = conversions,
                 version => all.announced.push((version, conversions)),
             }
-            bytes = bytes.get(it.encoded_len()..).unwrap_or_default();
         }
         all
     }

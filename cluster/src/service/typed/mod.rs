@@ -20,6 +20,7 @@ mod verdict;
 
 pub(super) use self::{
     attempts::Attempts,
+    conversions::conversions_of,
     digests::{Digest, Place, StateDigests},
     helper::{Helper, Unfinished},
     records::TypeRecords,

@@ -1,7 +1,7 @@
 //! The admin command that activates a service version (09 §19.4 Y 5).
 //!
 //! The leader asks every member each time, because one may have been restarted with another build. It
-//! appends the activation only if all of them support the version.
+//! appends the activation only if all of them support the version, and have the same conversions for it.
 
 use taranis_runtime::clock::Now;
 use taranis_transport::client::{Adding, Counter};
@@ -12,7 +12,7 @@ use crate::{
     consensus::{
         codecs::ConsensusMessage,
         protocol::{ExecutorInput, To},
-        versions::{LogFormat, Supported, VersionsAnswer},
+        versions::{LogFormat, Supported, VersionsAnswer, VersionsQuery},
     },
     module::{
         commands::toggles::Toggle,
@@ -104,8 +104,7 @@ impl Component for Activation {
         let (version, step) = match (self.request.take(), needs.requested()) {
             (Some(request), _) => request,
             (None, Some(version)) if version > active => {
-                let round = Round::new(needs.own.id, needs.supported(), *needs.now);
-                (version, Step::Ask(round))
+                (version, Step::Ask(Round::new(version, needs)))
             }
             (None, Some(version)) => (version, Step::Commit),
             (None, None) => return Ok(0),
@@ -131,20 +130,7 @@ impl Component for Activation {
     ) -> Result<(), ModuleError> {
         match (event, &mut self.request) {
             (Event::Message(ConsensusMessage::VersionsQuery(query)), _) => {
-                let Supported {
-                    lowest,
-                    highest,
-                    packs,
-                    budgets,
-                } = needs.supported();
-                let answer = VersionsAnswer {
-                    correlation_id: query.correlation_id,
-                    member_id: needs.own.id,
-                    lowest,
-                    highest,
-                    packs,
-                    budgets,
-                };
+                let answer = needs.answer(query);
                 needs.outbox.send(To::Member(query.member_id), &answer);
             }
             (
@@ -217,9 +203,16 @@ fn ask(
         true => Step::Mark,
         false => Step::Append,
     };
+    let own = needs.services.reports().conversions(version);
+    let is_comparable = needs.supported().contains(version);
     let obstacles = answers.into_iter().filter_map(|(id, answer)| match answer {
-        Some(supported) if supported.contains(version) => None,
-        Some(supported) => Some(format!("member {id} supports {supported}")),
+        Some(it) if !it.supported().contains(version) => {
+            Some(format!("member {id} supports {}", it.supported()))
+        }
+        Some(it) if is_comparable && it.conversions != own => Some(format!(
+            "the build of member {id} has other conversions than the leader's"
+        )),
+        Some(_) => None,
         None => Some(format!("member {id} is down, or runs Java")),
     });
     let why = obstacles.collect::<Vec<_>>().join("; ");
@@ -229,6 +222,20 @@ fn ask(
 impl ActivationNeeds<'_> {
     pub(super) fn supported(&self) -> Supported {
         self.services.reports().supported()
+    }
+
+    /// Returns this member's answer to a leader's query.
+    pub(super) fn answer(&self, query: &VersionsQuery) -> VersionsAnswer {
+        let supported = self.supported();
+        VersionsAnswer {
+            correlation_id: query.correlation_id,
+            member_id: self.own.id,
+            lowest: supported.lowest,
+            highest: supported.highest,
+            packs: supported.packs,
+            budgets: supported.budgets,
+            conversions: self.services.reports().conversions(query.version),
+        }
     }
 
     /// Returns whether a leader appends a record of types.

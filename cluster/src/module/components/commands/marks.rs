@@ -8,7 +8,7 @@ use crate::{
     NOTICE,
     consensus::{
         codecs::ConsensusMessage,
-        versions::{LogFormat, Supported},
+        versions::{LogFormat, VersionsAnswer},
     },
     module::{
         component::{Component, Due},
@@ -46,8 +46,8 @@ impl Mark {
     }
 
     /// Returns whether each member has answered that it supports this mark.
-    pub(super) fn is_supported(self, answers: &[(i32, Option<Supported>)]) -> bool {
-        let supports = |it: Supported| match self {
+    pub(super) fn is_supported(self, answers: &[(i32, Option<VersionsAnswer>)]) -> bool {
+        let supports = |it: VersionsAnswer| match self {
             Self::Budgets => it.budgets,
             Self::Packs => it.packs,
         };
@@ -105,7 +105,7 @@ impl Component for Marks {
         if !is_any_wanted(needs) || self.ask_ns.is_some_and(|ask_ns| ask_ns > now.mono_ns) {
             return Ok(0);
         }
-        let begin = || Round::new(needs.own.id, needs.supported(), now);
+        let begin = || Round::new(0, needs);
         let round = self.round.get_or_insert_with(begin);
         let Some(answers) = round.poll(needs.members, needs.outbox, now.mono_ns) else {
             return Ok(0);

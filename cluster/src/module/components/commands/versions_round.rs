@@ -1,11 +1,10 @@
 //! A leader's question to all members about what they support (09 §19.4 Y 5).
 
-use taranis_runtime::clock::Now;
-
+use super::activation::ActivationNeeds;
 use crate::{
     consensus::{
         protocol::To,
-        versions::{Supported, VersionsAnswer, VersionsQuery},
+        versions::{VersionsAnswer, VersionsQuery},
     },
     module::{events::Outbox, member_list::MemberList},
 };
@@ -18,20 +17,23 @@ const TIMEOUT_NS: i64 = 2_000_000_000;
 #[derive(Debug)]
 pub(super) struct Round {
     query: VersionsQuery,
-    answers: Vec<(i32, Supported)>,
+    answers: Vec<VersionsAnswer>,
     retry_ns: i64,
     until_ns: i64,
 }
 
 impl Round {
-    /// Begins with this member's own answer.
-    pub(super) fn new(member_id: i32, supported: Supported, now: Now) -> Self {
+    /// Begins with this member's own answer. `version` is the one to be activated, or 0.
+    pub(super) fn new(version: u16, needs: &ActivationNeeds<'_>) -> Self {
+        let now = *needs.now;
+        let query = VersionsQuery {
+            correlation_id: now.epoch_ns,
+            member_id: needs.own.id,
+            version,
+        };
         Self {
-            query: VersionsQuery {
-                correlation_id: now.epoch_ns,
-                member_id,
-            },
-            answers: vec![(member_id, supported)],
+            answers: vec![needs.answer(&query)],
+            query,
             retry_ns: i64::MIN,
             until_ns: now.mono_ns + TIMEOUT_NS,
         }
@@ -40,8 +42,8 @@ impl Round {
     pub(super) fn on_answer(&mut self, answer: &VersionsAnswer, members: &MemberList) {
         let id = answer.member_id;
         if answer.correlation_id == self.query.correlation_id && members.get(id).is_some() {
-            self.answers.retain(|it| it.0 != id);
-            self.answers.push((id, answer.supported()));
+            self.answers.retain(|it| it.member_id != id);
+            self.answers.push(*answer);
         }
     }
 
@@ -51,8 +53,8 @@ impl Round {
         members: &MemberList,
         outbox: &mut Outbox,
         now_ns: i64,
-    ) -> Option<Vec<(i32, Option<Supported>)>> {
-        let answer_of = |id| self.answers.iter().find(|it| it.0 == id).map(|it| it.1);
+    ) -> Option<Vec<(i32, Option<VersionsAnswer>)>> {
+        let answer_of = |id| self.answers.iter().find(|it| it.member_id == id).copied();
         let answers = || members.all().iter().map(|it| (it.id, answer_of(it.id)));
         if now_ns >= self.until_ns || answers().all(|(_, answer)| answer.is_some()) {
             return Some(answers().collect());

@@ -284,6 +284,45 @@ fn a_build_without_the_recorded_conversions_stops() {
 }
 
 #[test]
+fn an_activation_is_refused_while_a_leader_or_a_follower_lacks_the_conversions()
+-> Result<(), Failure> {
+    for after_leader in [0, 1] {
+        service_test(unconverted).run(|cluster| {
+            let (leader, client) = (cluster.leader()?, TestClient::<Euros>::connect(cluster)?);
+            let last = (leader + after_leader) % 3;
+            for member in (0..3).filter(|it| *it != last) {
+                cluster.restart_with(member, Typed::<OnlyRequests>::default)?;
+                cluster.settle()?;
+            }
+            let refused = cluster.activate(2).unwrap_err().to_string();
+            assert!(refused.contains("has other conversions"), "{refused}");
+            cluster.restart_with(last, Typed::<OnlyRequests>::default)?;
+            cluster.settle()?;
+            cluster.activate(2)?;
+            assert_eq!(client.request(cluster, &5)?, 5);
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_build_with_a_later_version_has_the_same_conversions_for_an_earlier_one() -> Result<(), Failure>
+{
+    service_test(Typed::<Cents>::default).run(|cluster| {
+        let follower = (cluster.leader()? + 1) % 3;
+        cluster.restart_with(follower, Typed::<Texts>::default)?;
+        cluster.settle()?;
+        cluster.activate(2)?;
+        assert_eq!(
+            TestClient::<Euros>::connect(cluster)?.request(cluster, &5)?,
+            5
+        );
+        Ok(())
+    })
+}
+
+#[test]
 fn a_later_build_converts_nothing_for_an_activation_that_had_no_conversions() -> Result<(), Failure>
 {
     service_test(unconverted).run(|cluster| {
