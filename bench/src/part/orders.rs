@@ -59,7 +59,7 @@ impl<Text: Data + Clone + Default + Send + Sync> Service for Desk<Text> {
         let &Order { head, id, .. } = std::hint::black_box(&order);
         let ack = Ack { head, id };
         if let (Some(session), [.., NOTIFIED]) = (context.session(), head) {
-            context.notify(session, &ack)?;
+            context.notify(session, &ack);
         }
         Ok(ack)
     }

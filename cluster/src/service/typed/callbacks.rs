@@ -2,12 +2,10 @@
 
 use std::io;
 
-use taranis_transport::client::Refused;
-
 use super::{Exchange, Job, Work};
 use crate::{
     client::typed::reasons::{REJECTED, is_reserved},
-    service::{ClientSession, Cluster, NotSent, Query, Rejection},
+    service::{ClientSession, Cluster, Query, Rejection},
 };
 
 /// The longest notification. It fits the shortest egress term, so no member refuses it later.
@@ -74,25 +72,18 @@ pub const fn version_of_query(query: &Query<'_>) -> Option<u16> {
     query.converted_version
 }
 
-/// Sends a typed client a notification in the types of a version. A client that could not read it is told that it has
-/// missed one, and any other session gets nothing.
-///
-/// # Errors
-/// Fails if the message is too long, or in a callback that may not send. That is the same on all members.
+/// Sends a typed client a notification in the types of a version. The client is told that it has missed one if there is
+/// no message, if that is too long, or if it could not read it. Any other session gets nothing.
 #[inline]
 pub fn notify(
     cluster: &mut Cluster<'_>,
     session: ClientSession,
     types_version: u16,
-    message: &[u8],
-) -> Result<(), NotSent> {
-    cluster.state.ensure_may_send()?;
-    let (length, max) = (message.len(), NOTIFICATION_MAX);
-    if length > max {
-        return Err(Refused::MessageTooLong { length, max }.into());
-    }
+    message: Option<&[u8]>,
+) {
+    let message = message.filter(|it| it.len() <= NOTIFICATION_MAX);
+    let (types_version, message) = message.map_or((0, &[][..]), |it| (types_version, it));
     cluster.state.notify(session.id(), types_version, message);
-    Ok(())
 }
 
 /// Returns a service's own reason in a form that no client takes for one of the container's.

@@ -84,7 +84,7 @@ impl Service for Exchange {
                     .into_iter()
                     .filter_map(|it| self.fill(it, quantity))
                 {
-                    context.notify(owner, &event)?;
+                    context.notify(owner, &event);
                 }
             }
         }

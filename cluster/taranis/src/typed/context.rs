@@ -123,27 +123,27 @@ impl<S: Service> Context<'_, '_, S> {
     /// Sends an event to one client, in order with its responses. It never waits, and does nothing if the session has
     /// closed. Keep a session in the state to notify it later.
     ///
-    /// No member keeps a notification. A client that [may have missed one](super::Notification::Missed) is told so.
-    ///
-    /// # Errors
-    /// Fails if the event has over 8,000 bytes.
+    /// No member keeps a notification. A client that [may have missed one](super::Notification::Missed) is told so. It
+    /// gets that in place of an event of over 8,000 bytes too, because the state has usually changed by now, and an error
+    /// would report the request as rejected.
     #[inline]
-    pub fn notify(&mut self, session: ClientSession, event: &S::Event) -> Result<(), Rejection> {
+    pub fn notify(&mut self, session: ClientSession, event: &S::Event) {
         let [message, spare] = self.buffers;
         Encoder::encode(event, self.form, message);
         let version = converted_version(self.cluster, session, Exchange::Events)
             .filter(|it| *it < S::VERSION);
-        if version.map_or(Ok(true), |it| {
-            self.steps.back(it, Exchange::Events, message, spare)
-        })? {
-            notify(
-                self.cluster,
-                session,
-                version.unwrap_or(S::VERSION),
-                message,
-            )?;
-        }
-        Ok(())
+        let convert = |it| self.steps.back(it, Exchange::Events, message, spare);
+        let message = match version.map_or(Ok(true), convert) {
+            Ok(true) => Some(message.as_slice()),
+            Ok(false) => return,
+            Err(_) => None,
+        };
+        notify(
+            self.cluster,
+            session,
+            version.unwrap_or(S::VERSION),
+            message,
+        );
     }
 
     /// Sends a request through the log to this service. Its response goes nowhere.

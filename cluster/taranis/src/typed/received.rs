@@ -37,6 +37,7 @@ pub enum Notification<E> {
         log_position: i64,
     },
     /// Notifications may be missing here, because the leader or the session has changed, the client has left over
-    /// 16 MiB of them unread, or it has other types for them. Make up for them with a query, or from the output stream.
+    /// 16 MiB of them unread, it has other types for them, or one is too long. Make up for them with a query, or from the
+    /// output stream.
     Missed,
 }

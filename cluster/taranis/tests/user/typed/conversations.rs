@@ -30,8 +30,8 @@ impl Service for Desk {
         match number {
             0 => return Err("this client has the types of version 0".into()),
             _ if number.is_multiple_of(7) => return Err(context.log_position().to_string().into()),
-            TOO_LONG => context.notify(watcher, &(number, vec![0; 8_000]))?,
-            _ => context.notify(watcher, &(number, Vec::new()))?,
+            TOO_LONG => context.notify(watcher, &(number, vec![0; 8_000])),
+            _ => context.notify(watcher, &(number, Vec::new())),
         }
         self.0 = Some(watcher);
         Ok(context.log_position())
@@ -157,8 +157,6 @@ fn an_idle_client_is_notified_of_anothers_request_also_after_a_snapshot() -> Res
         received.try_iter().for_each(drop);
         let other = TestClient::<Desk>::connect(cluster)?;
         let log_position = other.request(cluster, &2)?;
-        let refused = other.request(cluster, &TOO_LONG).unwrap_err();
-        assert!(refused.to_string().contains("8000"), "{refused}");
         cluster.run_for(Duration::from_millis(100))?;
         let expected = Notification::Event {
             event: (2, Vec::new()),
@@ -166,6 +164,28 @@ fn an_idle_client_is_notified_of_anothers_request_also_after_a_snapshot() -> Res
         };
         let all = Vec::from_iter(received.try_iter());
         assert!(matches!(&all[..], [Received::Notification(it)] if *it == expected));
+        Ok(())
+    })
+}
+
+#[test]
+fn a_notification_that_is_too_long_is_missed_and_rejects_no_request() -> Result<(), Failure> {
+    service_test(Typed::<Desk>::default).run(|cluster| {
+        let ((requests, received), mut all) = (start_gateway::<Desk>(cluster), Vec::new());
+        for number in [1, TOO_LONG, 2] {
+            requests.send(number).unwrap();
+        }
+        await_outcomes(cluster, &received, &mut all, 3)?;
+        let kinds = all.iter().map(|it| match it {
+            Received::Outcome(it) if it.result.is_ok() => "response",
+            Received::Notification(Notification::Event { .. }) => "event",
+            Received::Notification(Notification::Missed) => "missed",
+            _ => "other",
+        });
+        let expected = [
+            "event", "response", "missed", "response", "event", "response",
+        ];
+        assert_eq!(Vec::from_iter(kinds), expected);
         Ok(())
     })
 }

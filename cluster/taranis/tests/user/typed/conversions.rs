@@ -34,7 +34,7 @@ macro_rules! adder {
             fn apply(&mut self, context: &mut Context<'_, '_, Self>, it: $amount) -> Result<$amount, Rejection> {
                 self.0 += $of(it);
                 context.publish(&$to(self.0))?;
-                context.notify(context.session().ok_or("no session")?, &$to(self.0))?;
+                context.notify(context.session().ok_or("no session")?, &$to(self.0));
                 Ok($to(self.0))
             }
 
