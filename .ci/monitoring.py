@@ -92,6 +92,7 @@ class Site:
                 "cluster.log_channel": "aeron:udp?term-length=1m",
                 "cluster.members": members,
                 "cluster.member_id": n,
+                "cluster.service": "auction",
             }
             flags = [f"--set={key}={value}" for key, value in settings.items()]
             self.members.append(self.start(f"member-{n}", TARANIS, "node", *flags))
