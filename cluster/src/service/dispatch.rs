@@ -52,7 +52,7 @@ impl Dispatch<'_> {
     /// Applies the log event that ends at `position`. A malformed event stops the node, because
     /// skipping it would let the state diverge silently. Returns [`Action::Break`] if a snapshot
     /// request or an error must be handled before the next event.
-    #[inline]
+    #[inline(always)]
     pub(super) fn on_event(
         &mut self,
         event: &[u8],
@@ -73,19 +73,8 @@ impl Dispatch<'_> {
                 self.lap(position, id, 1);
                 Ok(self.next_action())
             }
-            Ok(LogEvent::Unknown(_)) => {
-                repeats::on_entry(self.state, self.peers, event, position)?;
-                if TypesPart::decode(event)
-                    .is_ok_and(|it| self.safeguards.on_types_part(self.state, &it))
-                {
-                    self.safeguards
-                        .check_types(self.state, self.service, position)?;
-                }
-                Ok(self.next_action())
-            }
-            Ok(event) => self
-                .on_other(&event, position)
-                .inspect(|_| self.lap(position, 0, 1)),
+            Ok(LogEvent::Unknown(_)) => self.on_own_entry(event, position),
+            Ok(event) => self.on_other(&event, position),
             Err(malformed) => Err(unreadable(position, malformed)),
         }
     }
@@ -109,7 +98,7 @@ impl Dispatch<'_> {
     }
 
     /// Notes the time of an entry's callbacks. Reading the clock for each request of a pack would slow a flood down.
-    #[inline]
+    #[inline(always)]
     fn lap(&mut self, position: i64, session: i64, count: usize) {
         self.state.stopwatch().lap(|| SlowEntry {
             kind: SlowKind::Callback,
@@ -151,19 +140,32 @@ impl Dispatch<'_> {
         })
     }
 
+    /// Takes an entry that is none of Aeron's events.
+    #[cold]
+    fn on_own_entry(&mut self, entry: &[u8], position: i64) -> Result<Action, CallbackFailure> {
+        repeats::on_entry(self.state, self.peers, entry, position)?;
+        if TypesPart::decode(entry).is_ok_and(|it| self.safeguards.on_types_part(self.state, &it)) {
+            self.safeguards
+                .check_types(self.state, self.service, position)?;
+        }
+        Ok(self.next_action())
+    }
+
     #[cold]
     fn on_other(&mut self, event: &LogEvent<'_>, position: i64) -> Result<Action, CallbackFailure> {
+        let mut action = None;
         match event {
             LogEvent::SessionOpenEvent(open) => self.on_open(open, position)?,
             LogEvent::SessionCloseEvent(close) => self.on_close(close, position)?,
             LogEvent::NewLeadershipTermEvent(term) => self.on_term(term)?,
-            LogEvent::ClusterActionRequest(action) => return Ok(self.on_action(action)),
+            LogEvent::ClusterActionRequest(request) => action = Some(self.on_action(request)),
             LogEvent::TimerEvent(timer) => self.on_timer(timer, position)?,
             LogEvent::SessionMessage(_)
             | LogEvent::MembershipChangeEvent(_)
             | LogEvent::Unknown(_) => {}
         }
-        Ok(self.next_action())
+        self.lap(position, 0, 1);
+        Ok(action.unwrap_or_else(|| self.next_action()))
     }
 
     fn on_open(

@@ -26,7 +26,7 @@ impl Stopwatch {
     }
 
     /// Notes what has run since the start or the last lap.
-    #[inline]
+    #[inline(always)]
     pub(super) fn lap(&mut self, describe: impl FnOnce() -> SlowEntry) {
         if let Some(log) = &mut self.log {
             let took_ns = log.lap().saturating_add(mem::take(&mut self.earlier_ns));
@@ -48,6 +48,7 @@ impl Stopwatch {
 }
 
 /// Times `run` apart from the callbacks before and after it.
+#[inline(never)]
 pub(super) fn timed<T>(
     kind: SlowKind,
     state: &mut ServiceState,

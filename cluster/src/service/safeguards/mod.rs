@@ -67,7 +67,7 @@ impl Safeguards {
     /// Advances the log position and cluster time to an event. `log_position` is the event's end.
     /// If the event begins a new digest interval (one second of cluster time), the previous
     /// interval's digests are sent first.
-    #[inline]
+    #[inline(always)]
     pub(super) fn enter(
         &mut self,
         state: &mut ServiceState,
