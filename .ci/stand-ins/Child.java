@@ -77,7 +77,7 @@ public final class Child implements AutoCloseable
                     continue;
                 }
                 note(line);
-                isReady |= line.matches("(node \\d+ on|archive in|parts on) .*");
+                isReady |= line.matches("(\\S+ +INFO (node \\d+ on|archive in)|parts on) .*");
             }
             note("exit status " + process.waitFor() + (isClosing ? "" : ", by itself"));
             for (final AutoCloseable one : closeAtExit)
