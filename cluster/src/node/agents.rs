@@ -238,7 +238,6 @@ pub(crate) fn module(
     links: ModuleLinks,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let (settings, environment) = (start.settings, start.environment);
-    checks::at_start(Part::Member, settings, environment)?;
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
     let spec = context.mark(&settings.aeron_dir(), archive.control_stream_id);
@@ -394,7 +393,7 @@ pub(crate) fn client_context(settings: &NodeSettings, name: &str) -> Context {
     }
 }
 
-/// Opens the consensus module's files.
+/// Opens the consensus module's files. That may write to them, so the member's checks come first.
 pub(super) fn module_files(
     settings: &NodeSettings,
     environment: &mut Environment,
@@ -405,6 +404,7 @@ pub(super) fn module_files(
         return Err(ModuleError::Contradiction(format!("membership.{fault}")).into());
     }
     let members = context.check()?;
+    checks::at_start(Part::Member, settings, environment)?;
     let place = super::founding::record_place(settings);
     let disk = &mut *environment.disk;
     let can_record = (place.clone()).is_some_and(|it| IdentityRecord::read(disk, it).prepare(disk));

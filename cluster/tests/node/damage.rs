@@ -11,6 +11,7 @@ use std::{
 
 use serde_json::Value;
 use taranis_cluster::node::{Flag, NodeBuilder, NodeSettings};
+use taranis_runtime::mem::dir_lock::LOCK_FILE_NAME;
 
 use crate::{
     bidder::Bidder,
@@ -246,4 +247,21 @@ fn an_application_that_skips_the_check_of_its_settings_gets_no_archive_without_c
         has(&refused, &format!("{key}=`{value}` is invalid"));
         assert!(!nodes.archive_dir(0).join("archive.catalog").exists());
     }
+}
+
+#[test]
+fn a_member_that_an_application_adds_without_checksums_is_refused_before_it_writes_its_state() {
+    let nodes = Nodes::configure("damage-unchecked-member", None, 1, SETTINGS);
+    let files = [nodes.config(0).to_owned()];
+    let settings = NodeSettings::load(&files, |_| None, &[]).unwrap();
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings).unwrap();
+    builder.add_archive(&settings).unwrap();
+    let flags = [Flag::parse("integrity.checksums=false").unwrap()];
+    let settings = NodeSettings::load(&files, |_| None, &flags).unwrap();
+    let refused = builder.add_member(&settings, None).unwrap_err().to_string();
+    has(&refused, "integrity.checksums=`false` is invalid");
+    let files = fs::read_dir(nodes.cluster_dir(0)).unwrap();
+    let names = Vec::from_iter(files.map(|it| it.unwrap().file_name()));
+    assert_eq!(names, [LOCK_FILE_NAME]);
 }
