@@ -263,6 +263,14 @@ pub enum ContainerError {
         /// The maximum length of a response in bytes.
         max: usize,
     },
+    /// A typed service's notification cannot be sent. The client is told that it has missed one.
+    #[error("a notification to clusterSessionId={id} is not sent: {reason}")]
+    NotificationNotSent {
+        /// The cluster session id.
+        id: i64,
+        /// What is wrong with it.
+        reason: String,
+    },
     /// The subscription to the log could not be added. The container retries.
     #[error("joining log {channel}: {source}")]
     JoinLog {

@@ -1,11 +1,11 @@
 //! What a typed service's callbacks need of the container beyond its public handle.
 
-use std::io;
+use std::{error::Error, io};
 
 use super::{Exchange, Job, Work};
 use crate::{
     client::typed::reasons::{REJECTED, is_reserved},
-    service::{ClientSession, Cluster, Query, Rejection},
+    service::{ClientSession, Cluster, ContainerError, Query, Rejection},
 };
 
 /// The longest notification. It fits the shortest egress term, so no member refuses it later.
@@ -72,18 +72,34 @@ pub const fn version_of_query(query: &Query<'_>) -> Option<u16> {
     query.converted_version
 }
 
-/// Sends a typed client a notification in the types of a version. The client is told that it has missed one if there is
-/// no message, if that is too long, or if it could not read it. Any other session gets nothing.
+/// Sends a typed client a notification in the types of a version. The client is told that it has missed one if the
+/// message's conversion has failed, if it is too long, or if the client could not read it. Any other session gets nothing.
 #[inline]
 pub fn notify(
     cluster: &mut Cluster<'_>,
     session: ClientSession,
     types_version: u16,
-    message: Option<&[u8]>,
+    message: Result<&[u8], &dyn Error>,
 ) {
-    let message = message.filter(|it| it.len() <= NOTIFICATION_MAX);
-    let (types_version, message) = message.map_or((0, &[][..]), |it| (types_version, it));
-    cluster.state.notify(session.id(), types_version, message);
+    match message {
+        Ok(it) if it.len() <= NOTIFICATION_MAX => {
+            cluster.state.notify(session.id(), types_version, it);
+        }
+        unsent => notify_missed(cluster, session.id(), unsent),
+    }
+}
+
+#[cold]
+fn notify_missed(cluster: &mut Cluster<'_>, id: i64, message: Result<&[u8], &dyn Error>) {
+    cluster.state.notify(id, 0, &[]);
+    if cluster.state.has_clients() {
+        let reason = match message.map(<[u8]>::len) {
+            Ok(length) => format!("it has {length} bytes; the limit is {NOTIFICATION_MAX}"),
+            Err(error) => format!("its conversion has failed: {error}"),
+        };
+        let error = ContainerError::NotificationNotSent { id, reason };
+        cluster.state.report_once(id, error);
+    }
 }
 
 /// Returns a service's own reason in a form that no client takes for one of the container's.

@@ -1,6 +1,6 @@
 //! The handle that a typed service's functions receive.
 
-use std::marker::PhantomData;
+use std::{error::Error, marker::PhantomData};
 
 use taranis_cluster::service::typed::{Exchange, converted_version, notify};
 
@@ -125,7 +125,7 @@ impl<S: Service> Context<'_, '_, S> {
     ///
     /// No member keeps a notification. A client that [may have missed one](super::Notification::Missed) is told so. It
     /// gets that in place of an event of over 8,000 bytes too, because the state has usually changed by now, and an error
-    /// would report the request as rejected.
+    /// would report the request as rejected. The leader logs that once for each session.
     #[inline]
     pub fn notify(&mut self, session: ClientSession, event: &S::Event) {
         let [message, spare] = self.buffers;
@@ -133,10 +133,11 @@ impl<S: Service> Context<'_, '_, S> {
         let version = converted_version(self.cluster, session, Exchange::Events)
             .filter(|it| *it < S::VERSION);
         let convert = |it| self.steps.back(it, Exchange::Events, message, spare);
-        let message = match version.map_or(Ok(true), convert) {
-            Ok(true) => Some(message.as_slice()),
+        let converted = version.map_or(Ok(true), convert);
+        let message = match &converted {
+            Ok(true) => Ok(message.as_slice()),
             Ok(false) => return,
-            Err(_) => None,
+            Err(error) => Err(error as &dyn Error),
         };
         notify(
             self.cluster,

@@ -190,6 +190,19 @@ fn a_notification_that_is_too_long_is_missed_and_rejects_no_request() -> Result<
     })
 }
 
+#[test]
+fn the_leader_reports_the_first_notification_of_a_session_that_is_too_long() {
+    let failure = service_test(Typed::<Desk>::default).run(|cluster| {
+        let ((requests, received), mut all) = (start_gateway::<Desk>(cluster), Vec::new());
+        (0..2).for_each(|_| requests.send(TOO_LONG).unwrap());
+        await_outcomes(cluster, &received, &mut all, 2)?;
+        // The gateway stays open, and the report of the timeout has the members' errors.
+        cluster.wait_for_clients()
+    });
+    let report = failure.unwrap_err().to_string();
+    assert_eq!(report.matches("the limit is 8000").count(), 1, "{report}");
+}
+
 /// A client's build that takes the desk's requests for wider ones.
 #[derive(Clone, Default, Data)]
 struct Wider(Option<ClientSession>);
