@@ -572,3 +572,29 @@ fn a_command_reaches_no_other_cluster_than_the_one_that_was_named() {
     }
     stop(nodes);
 }
+
+#[test]
+#[ignore = "long"]
+fn the_script_grows_a_forced_survivor_one_new_machine_at_a_time() {
+    let (site, old, [new, ..]) = (Site::new("production-force"), hosts(5).join(","), hosts(6));
+    site.run(&format!(
+        "{INIT} --example --hosts {old} --data-dir \"$PWD/data\""
+    ));
+    let start = |id: u8| site.start(&id.to_string(), &format!("taranis node --config node-{id}"));
+    let [first, survivor, third] = [0, 1, 2].map(start);
+    site.await_output("admin/run taranis cluster status --wait", "FOLLOWER");
+    site.run("client/run taranis auction bid");
+    drop([first, third]);
+    stop([survivor]);
+    site.run("taranis cluster force --config node-1 --accept-loss");
+    let _survivor = start(1);
+    site.run(&format!(
+        "admin/run taranis cluster add 3,{new} --timeout 60"
+    ));
+    let _new = start(3);
+    site.await_output("admin/run taranis cluster promote 3", "");
+    site.run("admin/run taranis cluster status --wait --timeout 60");
+    let endpoints = format!("='1={}:9002,3={new}:9002'", hosts(5)[1]);
+    assert!(site.run("cat client/run").contains(&endpoints));
+    site.await_output("client/run taranis auction bid", "bid ");
+}

@@ -78,6 +78,11 @@ impl Remote {
         }
     }
 
+    /// Returns whether the leader has reported a roster without this member.
+    pub(crate) fn is_unlisted(&self, id: i32) -> bool {
+        self.links.is_unlisted(id)
+    }
+
     fn await_output(
         &mut self,
         pending: &PendingChange,

@@ -19,7 +19,10 @@ use crate::{
     },
     cli::tool_client::ToolClient,
     consensus::protocol::Code,
-    module::MemberRole,
+    module::{
+        MemberRole,
+        monitoring::problem::{Cause, Problem},
+    },
     node::NodeError,
     node::checks::listeners::is_same_endpoint,
 };
@@ -128,6 +131,20 @@ impl Links {
             }
         }
         Ok([count, given])
+    }
+
+    /// Returns whether the cluster waits for its voters, as after `force`, which leaves the lost ones out of its list.
+    pub(super) fn awaits_voters(&self) -> bool {
+        let cause = |id| {
+            let report = self.links[self.index_of(id)?].report()?;
+            Problem::of(report.commit_problem)?.cause()
+        };
+        (self.member_ids()).any(|id| cause(id) == Some(Cause::VotersAwaited))
+    }
+
+    /// Returns whether a leader's roster lacks this member.
+    pub(super) fn is_unlisted(&self, id: i32) -> bool {
+        self.freshness.leads && self.member_ids().all(|it| it != id)
     }
 
     pub(super) fn member_ids(&self) -> impl Iterator<Item = i32> {

@@ -405,14 +405,19 @@ impl Remote {
     }
 
     /// Waits until a majority of the user's endpoints is known to belong to one cluster. A mistyped one may lead
-    /// to another, which answers first.
+    /// to another, which answers first. A cluster that has lost its majority cannot show one, so it is enough that no
+    /// other cluster answers.
     fn await_cluster(&mut self, wait: Wait) -> Result<(), NodeError> {
         self.await_members(wait)?;
-        while !self.is_confirmed()? {
+        let (others, mut progress) = (Wait::of_ns(OTHERS_NS), Progress::start());
+        while !(self.is_confirmed()? || others.is_over() && self.links.awaits_voters()) {
+            let [confirmed, given] = self.links.confirmed()?;
             if wait.is_over() {
-                let [confirmed, given] = self.links.confirmed()?;
                 return Err(OperatorError::UnknownEndpoints { confirmed, given }.into());
             }
+            progress.update(|| {
+                format!("only {confirmed} of the {given} endpoints are known to belong to the cluster that has answered")
+            });
             self.poll()?;
         }
         Ok(())

@@ -39,7 +39,7 @@ pub enum Answer {
 }
 
 impl Change {
-    pub(super) const fn id(&self) -> i32 {
+    pub(crate) const fn id(&self) -> i32 {
         match self {
             Self::AddLearner(member) | Self::AddVoter(member) | Self::Move(member) => member.id,
             Self::Promote(id) | Self::Demote(id) | Self::Remove(id) => *id,

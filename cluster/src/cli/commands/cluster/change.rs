@@ -176,9 +176,17 @@ impl Via {
     /// Sends a request, waits until it has taken effect, updates the deployment, and prints the result.
     fn send(&self, changes: &MemberChanges) -> Result<ExitCode, NodeError> {
         let (node, deployment) = (&self.local.node, self.deployment()?);
+        let mut recorded = changes.clone();
         let done = if self.remote.is_used(node)? {
             let mut remote = self.remote.connect(node.cluster_id)?;
-            remote.change_members(changes, node.timeout())?
+            let done = remote.change_members(changes, node.timeout())?;
+            // `force` and other operators remove members too. Their endpoints would outnumber those that are left.
+            let voters = deployment.as_ref().map(Deployment::voter_ids).transpose()?;
+            let is_gone =
+                |id: &i32| remote.is_unlisted(*id) && changes.iter().all(|it| it.id() != *id);
+            let gone = voters.into_iter().flatten().filter(is_gone);
+            recorded = gone.fold(recorded, MemberChanges::remove);
+            done
         } else {
             let member = local::Member::find(&node.dir()?, node.cluster_id)?;
             let mut progress = Progress::start();
@@ -186,7 +194,7 @@ impl Via {
             changes.apply(&member, &self.local.control()?, node.timeout(), show)?
         };
         if let Some(deployment) = deployment
-            && deployment.update(changes)?
+            && deployment.update(&recorded)?
         {
             let root = quoted(deployment.root());
             CLI.note(&format!(
