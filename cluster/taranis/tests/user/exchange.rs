@@ -278,12 +278,28 @@ fn every_order_is_applied_once_and_the_drop_copy_has_every_fill_once() {
     assert!(fills > committed / 2);
     println!("{committed} orders and {fills} fills through {faults} faults");
 
-    // The maker's order is the best, but only the gateway's later orders can fill all of it.
+    // A higher price would sweep the book, whose size grows with the run, in one callback.
+    let (id, price, quantity) = (-7, 100, 1_000_000);
+    let own_fills = book
+        .submit(Order {
+            id,
+            price,
+            quantity,
+        })
+        .len()
+        - 1;
+    exchange.start(GATEWAY, &format!("maker {} {price} {quantity}", -id));
+    exchange.until("the maker's order rests", |it| {
+        read(it).contains("Accepted(-7)")
+    });
     exchange.processes[DROP_COPY].kill().unwrap();
-    exchange.start(DROP_COPY, "maker 7 1000 1000000");
-    exchange.start_again(GATEWAY);
-    let path = exchange.disk.join(format!("{DROP_COPY}.out"));
-    exchange.until("the maker is told of a fill", |_| {
-        fs::read_to_string(&path).unwrap().contains(" at 1000\n")
+    exchange.start(DROP_COPY, "gateway caller.txt 1000000000");
+    let path = exchange.disk.join(format!("{GATEWAY}.out"));
+    exchange.until("the maker is told of a fill by a later order", |_| {
+        fs::read_to_string(&path)
+            .unwrap()
+            .matches("filled ")
+            .count()
+            > own_fills
     });
 }
