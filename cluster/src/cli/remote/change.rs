@@ -79,6 +79,7 @@ impl Remote {
     }
 
     /// Returns whether the leader has reported a roster without this member.
+    #[cfg(feature = "cli")]
     pub(crate) fn is_unlisted(&self, id: i32) -> bool {
         self.links.is_unlisted(id)
     }

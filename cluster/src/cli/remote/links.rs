@@ -143,6 +143,7 @@ impl Links {
     }
 
     /// Returns whether a leader's roster lacks this member.
+    #[cfg(feature = "cli")]
     pub(super) fn is_unlisted(&self, id: i32) -> bool {
         self.freshness.leads && self.member_ids().all(|it| it != id)
     }
