@@ -52,6 +52,8 @@ pub(crate) struct CatalogStore {
     file: CatalogFile,
     unwritten: UnwrittenEdits,
     edits: VecDeque<Edit>,
+    /// A recording of [repeatable](Recording::is_repeatable) output whose sync has failed in this run.
+    lost_output: Option<i64>,
 }
 
 impl CatalogStore {
@@ -66,6 +68,7 @@ impl CatalogStore {
             file,
             unwritten: UnwrittenEdits::default(),
             edits: [Edit::Compact].into(),
+            lost_output: None,
         }
     }
 
@@ -156,6 +159,18 @@ impl CatalogStore {
 
     pub(super) fn forbid_seal(&mut self, id: i64) {
         self.file.stage(self.catalog.seal_forbidden(id));
+    }
+
+    /// Notes that some of a recording's data may never reach the disk, although the next sync succeeds.
+    pub(super) fn on_failed_sync(&mut self, id: i64) {
+        self.forbid_seal(id);
+        if self.catalog.get(id).is_some_and(Recording::is_repeatable) {
+            self.lost_output = Some(id);
+        }
+    }
+
+    pub(super) const fn lost_output(&self) -> Option<i64> {
+        self.lost_output
     }
 
     pub(super) fn compact(&mut self, plan: &Compaction) {

@@ -17,6 +17,7 @@ mod idle;
 mod listing;
 mod mark;
 mod migrating;
+mod output;
 mod power;
 mod processes;
 mod recording;

@@ -46,6 +46,12 @@ pub(crate) enum FatalError {
     Catalog(#[from] CatalogWriteFailed),
     #[error(transparent)]
     Worker(#[from] SessionsLost),
+    /// A member's next snapshot would rely on output that the failure may have lost.
+    #[error(
+        "a sync of the output stream in recording {0} has failed. Check the disk and start the \
+         member, which then publishes that output again"
+    )]
+    LostOutput(i64),
 }
 
 composite! {
@@ -253,6 +259,11 @@ impl ConductorState {
                 segments,
             };
             work += inspector.turn(&files, &mut services.health, cycle);
+        }
+        if let Some(id) = services.store.lost_output()
+            && services.has_repairer
+        {
+            return Err(FatalError::LostOutput(id));
         }
         work += services.sessions.release_held(&services.store);
         // Update the counters first, so that they are already up to date when a client receives a

@@ -14,7 +14,10 @@ use crate::{
     catalog::{Mark, Stop},
     conductor::services::Services,
     error::Refusal,
-    recorder::{ProgressSlot, RecordingSession, WriteFailed, write::OPENING},
+    recorder::{
+        ProgressSlot, RecordingSession, WriteFailed,
+        write::{OPENING, SYNCING},
+    },
     sums::SumWriter,
 };
 
@@ -104,8 +107,10 @@ impl Ending {
         });
         // After a failed write or sync, the recording must never be sealed (marked as completely on
         // disk). A failure to open a segment file is exempt, because it loses no recorded data.
-        if self.failed.is_some_and(|it| it.doing != OPENING) {
-            services.store.forbid_seal(id);
+        match self.failed.map(|it| it.doing) {
+            None | Some(OPENING) => {}
+            Some(SYNCING) => services.store.on_failed_sync(id),
+            Some(_) => services.store.forbid_seal(id),
         }
         let report = |refusal: &Refusal| {
             let text = format!("recording {id}: {}", refusal.words);

@@ -287,7 +287,10 @@ impl Recorders {
         let (recording, context) = (start.recording, &services.context);
         let join_position = image.position();
         let mut settings = WriterSettings::of(context);
-        let is_repeatable = settings.durability == Durability::OnDisk && recording.is_repeatable();
+        // Only a member can make output again. A backup's copy may soon be the only one.
+        let is_repeatable = settings.durability == Durability::OnDisk
+            && services.has_repairer
+            && recording.is_repeatable();
         if is_repeatable {
             settings.durability = Durability::Taken;
         }

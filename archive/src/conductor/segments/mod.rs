@@ -341,7 +341,9 @@ impl Segments {
     /// Handles a sync that failed after its recording had ended. It is unknown which recording that
     /// was, so none of the recently stopped ones may be sealed.
     pub(super) fn forbid_pending_seals(&self, store: &mut CatalogStore) {
-        self.sealer.pending().for_each(|id| store.forbid_seal(id));
+        self.sealer
+            .pending()
+            .for_each(|id| store.on_failed_sync(id));
     }
 
     /// Plans the removal of the catalog entries of purged recordings whose files are gone.

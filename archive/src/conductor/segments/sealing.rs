@@ -182,7 +182,7 @@ impl Sealer {
                 store.seal(id);
             }
             SealerStatus::Failed(id, failure) => {
-                store.forbid_seal(id);
+                store.on_failed_sync(id);
                 health.report_error(&format!("recording {id}: syncing failed: {failure}"));
             }
         }

@@ -188,12 +188,12 @@ impl Job {
     }
 
     fn fail(&self, text: String, services: &mut Services) {
+        services.health.report_error(&text);
         if matches!(self.step, Step::Lost(_)) {
-            services.store.forbid_seal(self.recording_id);
+            services.store.on_failed_sync(self.recording_id);
         }
-        match self.purpose {
-            Purpose::Request(request) => services.sessions.refuse(request, &Refusal::generic(text)),
-            Purpose::Catalog { .. } => services.health.report_error(&text),
+        if let Purpose::Request(request) = self.purpose {
+            services.sessions.refuse(request, &Refusal::generic(text));
         }
     }
 

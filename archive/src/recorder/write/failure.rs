@@ -6,6 +6,8 @@ use crate::{error::ErrorCode, io_failure::code_of};
 
 /// The value of `WriteFailed::doing` for a failure to open or create a file.
 pub(crate) const OPENING: &str = "opening a segment";
+/// The value for a failed sync, which may lose data that counts as recorded.
+pub(crate) const SYNCING: &str = "syncing a segment";
 
 /// A write failure, which ends the recording at its recorded position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

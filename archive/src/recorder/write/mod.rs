@@ -11,8 +11,8 @@ use taranis_runtime::io::{
     BlockingOps, Completion, Durability, File, FileAccess, FileOps, IoFailure, Outcome, Ticket,
 };
 
-pub(crate) use self::failure::OPENING;
 pub use self::failure::WriteFailed;
+pub(crate) use self::failure::{OPENING, SYNCING};
 use self::mode::{Mode, copy_length_max};
 pub use super::settings::WriterSettings;
 use super::{
@@ -470,7 +470,11 @@ impl Writer {
             // data.
             match completion.outcome {
                 Outcome::Done => self.synced = self.synced.max(end),
-                other => self.fail("syncing a segment", end, failure_of(&other)),
+                other => {
+                    // An earlier failure, such as that of a write to a full disk, must not hide it.
+                    self.failed.take_if(|it| it.doing != SYNCING);
+                    self.fail(SYNCING, end, failure_of(&other));
+                }
             }
             return None;
         }

@@ -37,6 +37,17 @@ impl Exchange {
     }
 }
 
+/// Returns the number of used pages in each segment of a node's stream.
+fn used_pages(stage: &Stage, at: usize) -> Vec<usize> {
+    let used = |segment: SegmentName| {
+        let bytes = stage.read_file(at, &segment.path_in(&data("archive")));
+        let bytes = bytes.unwrap_or_default();
+        bytes.chunks(4_096).filter(|it| it != &[0; 4_096]).count()
+    };
+    let all = segments(stage, at, Stream::Output, None);
+    all.into_iter().map(used).collect()
+}
+
 #[test]
 fn every_member_serves_the_whole_stream_after_restarts_with_and_without_a_snapshot() {
     let mut exchange = Exchange::start(|stage| {
@@ -121,6 +132,33 @@ fn a_member_has_the_whole_stream_after_its_power_failure() {
     }
 }
 
+/// A second sync would succeed without the lost pages. The sync level is 0, so that no sync of the log fails first.
+#[test]
+fn a_member_whose_sync_of_output_fails_stops_and_publishes_it_again() {
+    let mut exchange = Exchange::traded_with(unsynced, 100, 20_000);
+    let stage = &mut exchange.stage;
+    let leader = stage.settle();
+    let member = (leader + 1) % 3;
+    let set_failures = |stage: &mut Stage, failed_syncs_ppm| {
+        let faults = DiskFaults {
+            failed_syncs_ppm,
+            ..DiskFaults::default()
+        };
+        let host = stage.host(member);
+        stage.simulation.set_disk_faults(host, faults);
+    };
+    set_failures(stage, 1_000_000);
+    stage.snapshot(&[leader]);
+    stage.until("it has stopped", |it| !it.is_alive(member));
+    let faults = format!("{:?}", stage.take_faults());
+    assert_contains(&faults, &["a sync of the output stream"]);
+    set_failures(stage, 0);
+    stage.rejoin(member);
+    stage.snapshot(&ALL);
+    stage.cut_power(member);
+    assert_eq!(used_pages(stage, member), used_pages(stage, leader));
+}
+
 #[test]
 fn a_member_that_lacks_the_beginning_sends_an_early_consumer_to_another() {
     let mut exchange = Exchange::traded(200, LONGEST);
@@ -182,29 +220,17 @@ fn a_backup_that_is_killed_after_its_last_write_syncs_the_output_before_it_lists
     let mut exchange = Exchange::traded(100, LONGEST);
     while exchange.trade(1, LONGEST).cursor.position() <= 1 << 20 {}
     exchange.stage.snapshot(&ALL);
-    // The number of used pages in each segment.
-    let output = |stage: &Stage, at| -> Vec<_> {
-        let end = |segment: SegmentName| {
-            let bytes = stage.read_file(at, &segment.path_in(&data("archive")));
-            let bytes = bytes.unwrap_or_default();
-            bytes.chunks(4_096).filter(|it| it != &[0; 4_096]).count()
-        };
-        segments(stage, at, Stream::Output, None)
-            .into_iter()
-            .map(end)
-            .collect()
-    };
-    let whole = output(&exchange.stage, 0);
+    let whole = used_pages(&exchange.stage, 0);
     exchange.stage.start_backup();
     let is_written = (0..100_000).any(|_| {
         exchange.stage.run_for(20_000);
-        output(&exchange.stage, BACKUP) == whole
+        used_pages(&exchange.stage, BACKUP) == whole
     });
     exchange.stage.kill(BACKUP);
     assert!(is_written && exchange.stage.snapshots(BACKUP).is_empty());
     exchange.stage.back_up();
     exchange.stage.cut_power(BACKUP);
-    assert_eq!(output(&exchange.stage, BACKUP), whole);
+    assert_eq!(used_pages(&exchange.stage, BACKUP), whole);
 }
 
 #[test]
