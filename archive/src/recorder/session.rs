@@ -410,7 +410,9 @@ impl Session for RecordingSession {
         let mut work = self.stop_if(is_stop_due) + self.write(cycle);
         let written = self.writer.recorded().position() - acknowledged;
         if written > 0 {
-            writes.add(written, now_ns - self.writing_since_ns);
+            let took_ns = now_ns - self.writing_since_ns;
+            writes.add(written, took_ns);
+            self.writer.on_written(took_ns);
             self.writing_since_ns = now_ns;
             self.acknowledge(now_ns);
             self.pause_ns = None;

@@ -108,6 +108,26 @@ fn long_writes_at_a_low_rate_get_zeros() {
     assert!(world.zeros_after(end) > 0);
 }
 
+/// As in a cluster, the publisher's window limits the length of the writes, however far the disk is behind.
+#[test]
+fn a_flood_that_waits_for_the_disk_gets_no_zeros() {
+    let mut settings = Settings::seeded(1);
+    settings.disk.direct_write = Delay::between(5 * MS, 5 * MS);
+    let world = World::with(settings, |storage| {
+        synced(storage);
+        storage.segment_file_length = Bytes(32 << 20);
+    });
+    let mut world = world.with_checksums(true);
+    let (mut publication, ..) = world.record_on("aeron:ipc?term-length=1m");
+    world.until("the flood has lasted", |_| {
+        while publication.offer(&[FILL; 1_376]).is_ok() {}
+        (publication.position() > 24 << 20).then_some(())
+    });
+    let end = publication.position();
+    world.until_recorded(0, end);
+    assert_eq!(world.zeros_after(end), 0);
+}
+
 #[test]
 fn zeros_stay_a_bounded_distance_ahead_and_reach_the_next_segment_before_the_recording() {
     let world = World::with(Settings::seeded(1), |storage| {

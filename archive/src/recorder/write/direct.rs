@@ -33,6 +33,14 @@ impl Writer {
         self.settings.mode == WriteMode::Direct
     }
 
+    /// Tells the zeros how long the last writes have taken.
+    #[inline]
+    pub(in crate::recorder) fn on_written(&mut self, took_ns: i64) {
+        if let Some(zeros) = self.mode.zeros_mut() {
+            zeros.on_written(took_ns);
+        }
+    }
+
     /// Advances the zeros, and returns the work count. `next` is the file that was created ahead, and the
     /// base position of its segment.
     #[inline]

@@ -181,6 +181,12 @@ impl Zeros {
         new.is_empty() || self.zeroed.start <= new.start && new.end <= self.zeroed.end
     }
 
+    /// Notes how long the frames that are now on disk have waited for it.
+    #[inline]
+    pub(super) const fn on_written(&mut self, took_ns: i64) {
+        self.bandwidth.on_written(took_ns);
+    }
+
     /// Begins or syncs a step, and returns the work count. `taken` is the end of the writer's frames, or
     /// `None` if it takes no more.
     #[inline]
