@@ -82,7 +82,7 @@ pub struct NodeBuilder {
     /// The cluster to which that archive belongs.
     archive_owner: SharedIdentity,
     /// The link to that archive, until a consensus module takes it.
-    repair: Option<RepairLink>,
+    pub(super) repair: Option<RepairLink>,
     /// The components that `/readyz` waits for.
     pub(super) components: Vec<Component>,
     /// A handle for updating the driver's heartbeat before the driver runs, and later while its

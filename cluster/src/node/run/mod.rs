@@ -140,6 +140,8 @@ impl Running {
     ) -> Result<Self, NodeError> {
         let process = &threading.process;
         builder.add_file_agents();
+        // An archive that finds this link open takes itself for a member's, so it must be closed before any thread runs.
+        drop(builder.repair.take());
         let directory = builder.driver_directory.as_ref().map(|it| it.0.clone());
         let times = AgentTable::create(directory.as_deref(), builder.environment.timings.clone());
         let mut heartbeats = Heartbeats::default();
