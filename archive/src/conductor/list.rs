@@ -92,14 +92,14 @@ impl Listings {
                 usize::try_from(request.pseudo_index).unwrap_or(usize::MAX),
                 request.channel,
             )
-            .filter(|one| !request.apply_stream_id || one.stream_id() == request.stream_id)
-            .filter(|one| one.channel().contains(request.channel));
+            .filter(|(_, one)| !request.apply_stream_id || one.stream_id() == request.stream_id)
+            .filter(|(_, one)| one.channel().contains(request.channel));
         let mut sent = 0;
-        for subscription in listed.take(count) {
+        for (subscription_id, subscription) in listed.take(count) {
             let descriptor = RecordingSubscriptionDescriptor {
                 control_session_id: client_request.session_id,
                 correlation_id: client_request.correlation_id,
-                subscription_id: subscription.registration_id(),
+                subscription_id,
                 stream_id: subscription.stream_id(),
                 stripped_channel: subscription.channel(),
             };

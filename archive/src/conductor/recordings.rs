@@ -211,7 +211,9 @@ impl Recordings {
         services: &mut Services,
         segments: &mut Segments,
     ) -> usize {
-        let (work, images) = self.subscriptions.turn(&mut services.sessions);
+        let (work, images) = self
+            .subscriptions
+            .turn(&services.aeron, &mut services.sessions);
         for Arrival {
             subscription_id,
             image,

@@ -8,7 +8,10 @@ use std::{
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::idmap::IdMap;
 use taranis_transport::{
-    client::{Aeron, Image, ImageHandler, ImageHandlers, ImageInfo, Pending, Subscription},
+    client::{
+        Aeron, ClientError, Image, ImageHandler, ImageHandlers, ImageInfo, Pending, RetriedRequest,
+        Subscription,
+    },
     uri::ChannelUri,
 };
 
@@ -42,8 +45,8 @@ pub(crate) struct RecordingOrder {
     pub(crate) auto_stop: bool,
 }
 
-/// The recording subscriptions, by registration id. A feed may have one for each of its instruments, so a duty cycle
-/// visits only those that may have work.
+/// The recording subscriptions, by the registration id of their first request to the driver. A feed may have one for
+/// each of its instruments, so a duty cycle visits only those that may have work.
 pub(crate) struct Subscriptions {
     entries: IdMap<Entry>,
     watched: BTreeSet<i64>,
@@ -102,21 +105,47 @@ pub(super) struct Arrival {
 }
 
 enum State {
-    Adding(Pending<Subscription>),
+    /// The request is repeated while the driver closes an earlier subscription's endpoint.
+    Adding(Box<Wanted>, RetriedRequest<Subscription>),
     Added(Box<Subscription>),
     Failed,
+}
+
+/// The subscription that the driver is asked for.
+struct Wanted {
+    channel: String,
+    stream_id: i32,
+    number: i64,
+    changes: Sender<ImageChange>,
+}
+
+impl Wanted {
+    fn ask(&self, aeron: &Aeron) -> Result<Pending<Subscription>, ClientError> {
+        let [available, unavailable] = [true, false].map(|has_come| {
+            let (changes, number) = (self.changes.clone(), self.number);
+            // The receiver is gone only if the archive has closed.
+            Some(
+                Box::new(move |_: &ImageInfo| _ = changes.send((number, has_come))) as ImageHandler,
+            )
+        });
+        let handlers = ImageHandlers {
+            available,
+            unavailable,
+        };
+        aeron.async_add_subscription(&self.channel, self.stream_id, handlers)
+    }
 }
 
 impl Entry {
     fn added(&self) -> Option<&Subscription> {
         match &self.state {
-            State::Adding(_) | State::Failed => None,
+            State::Adding(..) | State::Failed => None,
             State::Added(subscription) => Some(subscription),
         }
     }
 
     fn is_adding(&self) -> bool {
-        matches!(self.state, State::Adding(_))
+        matches!(self.state, State::Adding(..))
     }
 
     fn has_changes(&self) -> bool {
@@ -146,12 +175,14 @@ impl Entry {
 
     /// Answers the request once the driver has added or rejected the subscription. Returns the work
     /// count.
-    fn poll_added(&mut self, id: i64, sessions: &mut Sessions) -> usize {
-        let State::Adding(pending) = &mut self.state else {
+    fn poll_added(&mut self, id: i64, aeron: &Aeron, sessions: &mut Sessions) -> usize {
+        let State::Adding(wanted, request) = &mut self.state else {
             return 0;
         };
-        match pending.poll() {
+        match request.poll(|| wanted.ask(aeron)) {
             Ok(None) => return 0,
+            // The client's request queue is full, so the next poll sends the request.
+            Err(error) if error.is_temporary() => return 0,
             Ok(Some(subscription)) => {
                 self.state = State::Added(Box::new(subscription));
                 sessions.ok(self.order.client_request, id);
@@ -193,7 +224,7 @@ impl Entry {
                 self.awaited -= 1;
                 subscription.take_image(image_id)
             }
-            State::Adding(_) | State::Added(_) | State::Failed => None,
+            State::Adding(..) | State::Added(_) | State::Failed => None,
         }
     }
 }
@@ -228,19 +259,16 @@ impl Subscriptions {
         let recorded = channel::recorded(&uri, stream.location == SourceLocation::Local)?;
         let number = self.next_number;
         self.next_number += 1;
-        let [available, unavailable] = [true, false].map(|has_come| {
-            let changes = self.changes.0.clone();
-            // The receiver is gone only if the archive has closed.
-            Some(
-                Box::new(move |_: &ImageInfo| _ = changes.send((number, has_come))) as ImageHandler,
-            )
+        let wanted = Box::new(Wanted {
+            channel: recorded.to_string(),
+            stream_id,
+            number,
+            changes: self.changes.0.clone(),
         });
-        let handlers = ImageHandlers {
-            available,
-            unavailable,
-        };
-        let pending = aeron.async_add_subscription(&recorded.to_string(), stream_id, handlers)?;
+        let pending = wanted.ask(aeron)?;
         let id = pending.registration_id();
+        let mut request = RetriedRequest::unsent();
+        request.send(|| Ok::<_, ClientError>(pending))?;
         self.newest.insert(key.clone(), id);
         self.aliases.insert(id, &stripped);
         let entry = Entry {
@@ -254,7 +282,7 @@ impl Subscriptions {
             key,
             number,
             awaited: 0,
-            state: State::Adding(pending),
+            state: State::Adding(wanted, request),
             is_stopped: false,
             unrecorded: Vec::new(),
             overlap: None,
@@ -310,25 +338,26 @@ impl Subscriptions {
         self.entries.get(id)?.added()
     }
 
-    /// Returns the open subscriptions that the driver has added, in the order of their creation and without the first
-    /// `skipped`. It may leave out those whose channels lack `part`.
+    /// Returns the open subscriptions that the driver has added, with their ids, in the order of their creation and without
+    /// the first `skipped`. It may leave out those whose channels lack `part`.
     pub(crate) fn candidates(
         &self,
         skipped: usize,
         part: &str,
-    ) -> impl Iterator<Item = &Subscription> {
+    ) -> impl Iterator<Item = (i64, &Subscription)> {
         let found = self.aliases.find(part).filter(|_| skipped == 0);
         let walked = found
             .is_none()
-            .then(|| self.entries.values())
+            .then(|| self.entries.iter())
             .into_iter()
             .flatten();
         let found = found
             .into_iter()
             .flatten()
-            .filter_map(|id| self.entries.get(id));
-        let open = walked.chain(found).filter(|one| !one.is_stopped);
-        open.filter_map(Entry::added).skip(skipped)
+            .filter_map(|id| Some((id, self.entries.get(id)?)));
+        let open = walked.chain(found).filter(|(_, one)| !one.is_stopped);
+        let added = open.filter_map(|(id, one)| Some((id, one.added()?)));
+        added.skip(skipped)
     }
 
     pub(super) fn stop(&mut self, id: i64) {
@@ -373,7 +402,7 @@ impl Subscriptions {
     }
 
     /// Runs one duty cycle. Returns the work count, and the new images.
-    pub(super) fn turn(&mut self, sessions: &mut Sessions) -> (usize, Vec<Arrival>) {
+    pub(super) fn turn(&mut self, aeron: &Aeron, sessions: &mut Sessions) -> (usize, Vec<Arrival>) {
         let (mut work, mut images) = (0, Vec::new());
         for (number, has_come) in self.changes.1.try_iter() {
             if let Some(&id) = self.ids.get(number)
@@ -385,7 +414,7 @@ impl Subscriptions {
         }
         self.watched.retain(|&id| {
             self.entries.get_mut(id).is_some_and(|one| {
-                work += one.drain_unrecorded() + one.poll_added(id, sessions);
+                work += one.drain_unrecorded() + one.poll_added(id, aeron, sessions);
                 images.extend(std::iter::from_fn(|| one.take_arrival(id)));
                 !one.is_at_rest()
             })

@@ -159,7 +159,9 @@ impl Connected {
         is_late: bool,
     ) -> Result<Replicating, Refusal> {
         let bound = self.bound(order, local.subscription)?;
-        let Some((bound, to)) = bound.zip(self.subscription_id) else {
+        // After a retry, the driver's id differs from the archive's.
+        let registration_id = local.subscription.map(Subscription::registration_id);
+        let Some((bound, to)) = bound.zip(registration_id) else {
             let channel = channel_of(local.subscription);
             let words = format_args!("failed to resolve subscription endpoint: channel={channel}");
             return late(0, is_late, words);

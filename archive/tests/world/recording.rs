@@ -217,3 +217,30 @@ fn each_image_counts_against_the_limit_of_recordings() {
     world.until_recorded(0, end);
     assert_eq!(world.rec_pos(1), None);
 }
+
+/// The driver rejects the subscription at first, so the archive has to retry.
+#[test]
+fn a_recording_starts_while_the_endpoint_of_the_previous_one_is_closing() {
+    let mut settings = Settings::seeded(1);
+    settings.sockets.completion = Delay::between(100 * MS, 100 * MS);
+    let mut world = World::with(settings, |_| {});
+    let channel = "aeron:udp?endpoint=10.0.0.1:23272|term-length=64k";
+    let start = |world: &mut World| {
+        world.ask(|it| it.start_recording(channel, STREAM, SourceLocation::Remote, false))
+    };
+    let first = start(&mut world).unwrap();
+    world.session.stop_recording(first).unwrap();
+    world.until_endpoint_closes("10.0.0.1:23272");
+    let second = start(&mut world).unwrap();
+
+    let pending = world.aeron.async_add_exclusive_publication(channel, STREAM);
+    let mut publication = world.wait(pending.unwrap());
+    let end = world.publish(&mut publication, [MESSAGE]);
+    world.until_recorded(0, end);
+    let listing = world.session.list_recording_subscriptions(0, 9, "", None);
+    listing.unwrap();
+    world.ask(|it| it.stop_recording(second)).unwrap();
+    let listed = world.session.take_recording_subscriptions();
+    let listed: Vec<_> = listed.iter().map(|it| it.subscription_id).collect();
+    assert_eq!(listed, [second]);
+}

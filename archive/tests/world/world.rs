@@ -360,12 +360,16 @@ impl World {
         })
     }
 
-    /// Waits until the driver is about to close the endpoint that sends to an address.
+    /// Waits until the driver is about to close the endpoint that sends to an address, or receives at it.
     pub(crate) fn until_endpoint_closes(&mut self, address: &str) {
         self.until("the endpoint closes", |world| {
             let counters = world.aeron.counters();
             let closing = counters.iter().find(|counter| {
-                counter.type_id() == type_id::SEND_CHANNEL_STATUS
+                [
+                    type_id::SEND_CHANNEL_STATUS,
+                    type_id::RECEIVE_CHANNEL_STATUS,
+                ]
+                .contains(&counter.type_id())
                     && counter.label().contains(address)
                     && counter.value() == CHANNEL_CLOSING
             });
