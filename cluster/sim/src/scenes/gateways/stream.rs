@@ -213,11 +213,15 @@ fn a_backup_that_loses_power_keeps_the_output_before_its_snapshot() {
     exchange.assert_whole_everywhere();
 }
 
-/// The second run finds the output complete, although the first has not synced it.
+/// The second run finds the output complete. At sync level 0, the first has not synced it.
 #[test]
 fn a_backup_that_is_killed_after_its_last_write_syncs_the_output_before_it_lists_the_snapshot() {
+    SYNC_LEVELS.into_iter().for_each(assert_synced_after_a_kill);
+}
+
+fn assert_synced_after_a_kill(set: fn(&mut NodeSettings)) {
     // The stream ends just after the start of a segment, which is the only one that recovery syncs.
-    let mut exchange = Exchange::traded(100, LONGEST);
+    let mut exchange = Exchange::traded_with(set, 100, LONGEST);
     while exchange.trade(1, LONGEST).cursor.position() <= 1 << 20 {}
     exchange.stage.snapshot(&ALL);
     let whole = used_pages(&exchange.stage, 0);
